@@ -3,12 +3,14 @@
 //! ```text
 //!   a backlog   payouts are paused, and one packet of each user is released; the time runs from the
 //!               resumption to the wallet's last payment
+//!   --bad N     the backlog twice, each on a new cluster: without bad payees, and with the first N users bad.
+//!               Half of them get 500 at once, and half no answer. Both runs have the same healthy users
 //!   --rate R    R users a second win and open a packet under `reconcile run --follow`; each one's time runs
 //!               from the request of the open to the wallet's payment
 //! ```
 //! One user is paid before the measurement, so that the mandate exists and payers and follower are at work.
 //!
-//! Invariant: figures are printed only if the wallet has paid every user exactly once.
+//! Invariant: figures are printed only if the wallet has paid every healthy user exactly once.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,6 +21,7 @@ use access_client::{Client, Session};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::payout::{PayoutStep, request};
 use clap::Args;
+use providers::wallet::embedded::Faults;
 use serde::Serialize;
 use shell::output::{Format, print};
 use tokio::task::JoinSet;
@@ -39,12 +42,17 @@ const CONNECTIONS: u64 = 192;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Time without a new payment after which the run fails.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// Time for which the wallet leaves a silent payee's send unanswered. A payer gives up before.
+const SILENCE_MS: u64 = 11_000;
 
 #[derive(Clone, Debug, Args)]
 pub struct PayoutArgs {
     /// Users in the backlog, each with one order
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     orders: u64,
+    /// Let the wallet fail for this many of the users, and compare the others' time with a run without them
+    #[arg(long, value_name = "N", conflicts_with_all = ["rate", "dir"], value_parser = clap::value_parser!(u64).range(1..=5_000))]
+    bad: Option<u64>,
     /// Instead of a backlog: open this many packets a second, and measure the time from open to wallet
     #[arg(long, conflicts_with = "orders", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: Option<u64>,
@@ -73,6 +81,27 @@ struct Delays {
     p50_ms: u64,
     p99_ms: u64,
     max_ms: u64,
+}
+
+/// The same healthy users' backlog, without and with bad payees.
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Comparison {
+    bad_payees: u64,
+    without: Backlog,
+    with: Backlog,
+    ratio: f64,
+}
+
+impl Comparison {
+    fn show(&self) -> String {
+        format!(
+            "without bad payees: {}\nwith {} bad payees: {}\nhealthy users are paid in {:.2} times the time",
+            self.without.show(),
+            grouped(self.bad_payees),
+            self.with.show(),
+            self.ratio
+        )
+    }
 }
 
 impl Backlog {
@@ -115,15 +144,14 @@ impl Delays {
 
 /// Fails with exit code 6 when payments stall, 8 when a user is paid twice.
 pub async fn run(args: PayoutArgs, format: Format) -> Result<()> {
-    let users = args.rate.map_or(args.orders, |rate| rate * args.seconds);
-    let event = fill::event(FIRST_USER + users);
-    let setting = fill::setting(users);
-    eprintln!("hongbao: starting three zones and a wallet, and opening {} packets", grouped(users));
+    if let Some(bad) = args.bad {
+        return print(format, &compare(args.orders, bad).await?, Comparison::show);
+    }
     let Some(rate) = args.rate else {
-        let backlog =
-            on_stage_of(event, args.dir, setting, async |stage: Stage| backlog(&stage, users).await);
-        return print(format, &backlog.await?, Backlog::show);
+        return print(format, &stage_backlog(args.orders, 0, args.dir).await?, Backlog::show);
     };
+    let users = rate * args.seconds;
+    let (event, setting) = announce(users);
     let setting = Setting { slot: setting.slot + Duration::from_secs(args.seconds), ..setting };
     let delays = on_stage_of(event, args.dir, setting, async |stage: Stage| {
         let follower = reconcile_run(&stage, "--follow")?;
@@ -135,20 +163,59 @@ pub async fn run(args: PayoutArgs, format: Format) -> Result<()> {
     print(format, &delays.await?, Delays::show)
 }
 
+/// Says what is about to start, and returns the event and the setting for this many users.
+fn announce(users: u64) -> ([String; 2], Setting) {
+    eprintln!("hongbao: starting three zones and a wallet, and opening {} packets", grouped(users));
+    (fill::event(FIRST_USER + users), fill::setting(users))
+}
+
+async fn compare(orders: u64, bad: u64) -> Result<Comparison> {
+    if bad >= orders {
+        let message = format!("--bad {bad} leaves no healthy user: set it below --orders {orders}");
+        return Err(OpError::new(ErrorKind::Invalid, message));
+    }
+    let without = stage_backlog(orders - bad, 0, None).await?;
+    let with = stage_backlog(orders - bad, bad, None).await?;
+    Ok(Comparison { bad_payees: bad, without, with, ratio: with.pay_ms as f64 / without.pay_ms as f64 })
+}
+
+async fn stage_backlog(healthy: u64, bad: u64, dir: Option<PathBuf>) -> Result<Backlog> {
+    let (event, setting) = announce(healthy + bad);
+    on_stage_of(event, dir, setting, async |stage: Stage| backlog(&stage, healthy, bad).await).await
+}
+
+/// Releases a packet to each of `bad` users for whom the wallet fails, so that they head the backlog.
+async fn release_bad_payees(stage: &Stage, bad: u64) -> Result<()> {
+    let payees = (FIRST_USER + 1..=FIRST_USER + bad).map(|user| user.to_string());
+    let faults = Faults {
+        failing: payees.clone().step_by(2).collect(),
+        stalling: payees.skip(1).step_by(2).collect(),
+        stall_ms: SILENCE_MS,
+        ..Faults::default()
+    };
+    DevWallet::load(&stage.dir)?.set_faults(faults).await?;
+    fill::fill(stage, FIRST_USER..FIRST_USER + bad, Winners::InOrder(1)).await?;
+    reconcile_run(stage, "--release")?.output().await?;
+    Ok(())
+}
+
 fn reconcile_run(stage: &Stage, option: &str) -> Result<Child> {
     Child::start("reconcile run", |command| {
         command.arg(option).arg("--dir").arg(&stage.dir).arg("--build").arg(&stage.build.path)
     })
 }
 
-async fn backlog(stage: &Stage, orders: u64) -> Result<Backlog> {
+async fn backlog(stage: &Stage, orders: u64, bad: u64) -> Result<Backlog> {
     let steer = async |step| request(&stage.connected, stage.build.manifest.build, step, "a benchmark").await;
     fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
     reconcile_run(stage, "--release")?.output().await?;
     await_payments(stage, FIRST_USER).await?;
     steer(PayoutStep::Pause).await?;
 
-    fill::fill(stage, FIRST_USER..FIRST_USER + orders, Winners::InOrder(1)).await?;
+    if bad > 0 {
+        release_bad_payees(stage, bad).await?;
+    }
+    fill::fill(stage, FIRST_USER + bad..FIRST_USER + bad + orders, Winners::InOrder(1)).await?;
     eprintln!("hongbao: releasing");
     let began = Instant::now();
     reconcile_run(stage, "--release")?.output().await?;

@@ -39,6 +39,7 @@ pub use self::faults::Faults;
 pub use self::ledger::Payment;
 pub use self::statement::{balances, statement};
 use self::teller::Teller;
+use super::contract::Kind;
 use super::server::{self, Rejection, Verified};
 use super::signature::Secrets;
 
@@ -126,7 +127,13 @@ async fn order(
     let faults = Arc::clone(&shared.faults.lock());
     let number = shared.requests.fetch_add(1, Ordering::Relaxed);
     let stall = faults.stall();
-    match faults.accident(rng::mix(number)) {
+    let is_send = verified.request.kind == Kind::Send;
+    if is_send && faults.failing.contains(&verified.request.payee) {
+        return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
+    }
+    let stalls = is_send && faults.stalling.contains(&verified.request.payee);
+    let accident = if stalls { Some(Accident::LostRequest) } else { faults.accident(rng::mix(number)) };
+    match accident {
         None => return Ok(shared.process(&verified, &faults).await),
         Some(Accident::Repeat) => {
             shared.process(&verified, &faults).await;

@@ -73,6 +73,12 @@ pub struct FaultOptions {
     /// Take no new orders for this user; repeat for more users
     #[arg(long, value_name = "USER")]
     block: Vec<String>,
+    /// Answer this user's sends with 500; repeat for more users
+    #[arg(long, value_name = "USER")]
+    fail: Vec<String>,
+    /// Let this user's sends time out; repeat for more users
+    #[arg(long, value_name = "USER")]
+    stall: Vec<String>,
 }
 
 impl From<FaultOptions> for Faults {
@@ -86,6 +92,8 @@ impl From<FaultOptions> for Faults {
             is_empty: options.empty,
             refused: options.refuse.into_iter().collect(),
             blocked: options.block.into_iter().collect(),
+            failing: options.fail.into_iter().collect(),
+            stalling: options.stall.into_iter().collect(),
         }
     }
 }

@@ -29,6 +29,12 @@ pub struct Faults {
     pub refused: BTreeSet<String>,
     /// Payees whose new orders are not taken.
     pub blocked: BTreeSet<String>,
+    /// Payees whose sends end as 500 at once.
+    #[serde(default)]
+    pub failing: BTreeSet<String>,
+    /// Payees whose sends are lost, and end as 504 after the stall.
+    #[serde(default)]
+    pub stalling: BTreeSet<String>,
 }
 
 /// The fate of one request.
@@ -51,6 +57,8 @@ impl Default for Faults {
             is_empty: false,
             refused: BTreeSet::new(),
             blocked: BTreeSet::new(),
+            failing: BTreeSet::new(),
+            stalling: BTreeSet::new(),
         }
     }
 }
