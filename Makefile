@@ -6,8 +6,8 @@
 #   demo         one whole event on this machine, with the loss of a zone in the middle
 #   drill        build the simulator, and cut a zone off in the sample event (DRILL=list for the other drills)
 #   test         unit and property tests, some seeds, each promise on real processes (ONLY=failover for fewer)
-#   test-long    floods, long scenarios, network namespaces, 200 fresh seeds, the mutants
-#   sim          1,000 fresh seeds of the whole system in the simulator (SIM_FLAGS="--seeds 50" for fewer)
+#   test-long    floods, long scenarios, network namespaces, 200 fresh seeds and weeks, the mutants
+#   sim          1,000 fresh seeds and as many operators' weeks in the simulator (SIM_FLAGS="--seeds 50" for fewer)
 #   mutants      known mistakes, switched on one by one: does the simulator notice?
 #   fuzz         random bytes at every port, the log, snapshots and budgets (FUZZ_SECONDS=1800 for longer)
 #   package      hongbao.deb, a Debian package with both programs, for nodes and operators
@@ -23,6 +23,8 @@ HONGBAO := $(TARGET)/debug/hongbao
 DEMO_FLAGS ?=
 SIM := $(TARGET)/debug/hongbao-sim
 SIM_FLAGS ?= --seeds 1000
+# As many weeks as seeds. The other flags do not apply to a week.
+WEEK_FLAGS ?= $(filter --seeds=% --jobs=%,$(subst --jobs ,--jobs=,$(subst --seeds ,--seeds=,$(strip $(SIM_FLAGS)))))
 DRILL ?= run zone-cut-off --budget deploy/events/spring/budget.csv --script deploy/events/spring/script.toml --scheme A
 FUZZ_SECONDS ?= 60
 ONLY ?=
@@ -63,6 +65,7 @@ sim: setup-sim
 	@echo "building the simulator (after 'make demo': a few minutes on two cores)" >&2
 	@$(BUILD_SIM)
 	@$(SIM) run --seed $$(date +%s) $(SIM_FLAGS)
+	@$(SIM) run --seed $$(date +%s) --scenario week $(WEEK_FLAGS)
 
 mutants: setup-sim
 	@$(BUILD_SIM)

@@ -73,7 +73,7 @@ impl Visit<'_> {
             |entry: Entry| (entry.payee, entry.amount) != (self.transfer.payee, self.transfer.amount);
         match (fault, call, known) {
             (Some(BankFault::Outage), ..) => (Reply::Unavailable, Some("bank-was-down")),
-            (Some(BankFault::Throttled), ..) => (at_once(Answer::Throttled), Some("bank-throttled")),
+            (Some(BankFault::Throttled), ..) => (at_once(Answer::Throttled(None)), Some("bank-throttled")),
             (_, Call::Send, Some(entry)) if is_changed(entry) => (Reply::Conflict, None),
             (_, Call::Send, None) => self.take(fault),
             (_, Call::Ask, None) => (at_once(Answer::Absent), None),

@@ -13,6 +13,7 @@ use crate::drill_files::OwnFiles;
 use crate::env::backend::EngineKind;
 use crate::knobs::Scenario;
 use crate::knobs::pinned::Feature;
+use crate::week::steps::{self, Step};
 
 /// Maximum number of nodes in a zone. A run takes minutes with that many.
 const NODES_MAX: u8 = 64;
@@ -26,6 +27,9 @@ pub struct Deviations {
     /// Add these features to the scenario
     #[arg(long, value_name = "FEATURE", value_delimiter = ',', requires = "scenario")]
     pub with: Vec<Feature>,
+    /// Run a week of these steps, instead of those that the seed draws
+    #[arg(long, value_name = "STEP", value_delimiter = ',')]
+    pub steps: Vec<Step>,
     /// Inject no faults
     #[arg(long)]
     pub calm: bool,
@@ -46,7 +50,7 @@ pub struct Deviations {
     pub drill: Option<PathBuf>,
     #[command(flatten)]
     pub own: OwnFiles,
-    /// Run this many nodes in each zone [default: 1 for even seeds, presets and scenarios, else 2 or 3]
+    /// Run this many nodes in each zone [default: 1 for presets and scenarios, else the seed draws 1, 2 or 3]
     #[arg(long, conflicts_with = "drill", value_parser = value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     pub nodes_per_zone: Option<u8>,
     /// Enable a mutant (a deliberate bug) to see whether an oracle detects it
@@ -85,6 +89,9 @@ impl Deviations {
         }
         for feature in &self.with {
             words.extend([OsString::from("--with"), feature.to_string().into()]);
+        }
+        if !self.steps.is_empty() {
+            words.extend([OsString::from("--steps"), steps::list(&self.steps).into()]);
         }
         words.extend(self.own.words());
         words

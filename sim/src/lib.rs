@@ -40,6 +40,7 @@ mod stage;
 mod target;
 mod topology;
 pub mod trace;
+mod week;
 
 pub use drill::Drill;
 pub use drill::html::page as report_page;
@@ -48,3 +49,4 @@ pub use env::time;
 pub use judge::clients as judge_clients;
 pub use run_state::RunState;
 pub use schedule::{Schedule, shrink};
+pub use week::steps;

@@ -12,6 +12,7 @@ use crate::knobs::{Knobs, Scenario};
 use crate::schedule::Class;
 use crate::schedule::derive::Mix;
 use crate::topology::Topology;
+use crate::week::steps::Step;
 
 struct Preset {
     /// `None`: the seed chooses.
@@ -20,11 +21,17 @@ struct Preset {
     faults: &'static [(Class, u32)],
     /// Sets the knobs that the mutant needs.
     adjust: fn(&mut Knobs),
+    /// The steps, if the run is a week.
+    week: &'static [Step],
 }
 
 impl Preset {
     fn new(scenario: Option<Scenario>, faults: &'static [(Class, u32)], adjust: fn(&mut Knobs)) -> Preset {
-        Preset { scenario, faults, adjust }
+        Preset { scenario, faults, adjust, week: &[] }
+    }
+
+    fn week(week: &'static [Step]) -> Preset {
+        Preset { week, ..Preset::new(Some(Scenario::Week), &[], as_drawn) }
     }
 }
 
@@ -113,7 +120,46 @@ fn preset(mutant: Mutant) -> Preset {
             steer(knobs);
             knobs.linked = false;
         }),
+        later => preset_of_operations(later),
     }
+}
+
+/// Returns the preset of a mistake that shows when an operator's steps come together.
+fn preset_of_operations(mutant: Mutant) -> Preset {
+    use Mutant as M;
+    use Step::*;
+    match mutant {
+        M::ZoneNeedsEveryNode => {
+            Preset::new(EVENT, &[(Class::NodesDown, 1)], |knobs| knobs.topology = Topology::uniform(2))
+        }
+        M::BacklogIgnored => Preset::new(EVENT, &[], Knobs::lengthen_slots),
+        M::BadPayeeHalts => {
+            Preset::week(&[FailPayees, WinHalf, Release, Win, Release, Snapshot, Day, Win, Release])
+        }
+        M::RejectedSendsCount => {
+            Preset::week(&[Limits, BlockPayees, Win, Release, WinHalf, Release, Win, Release])
+        }
+        M::UserLimitPerEvent => Preset::week(&[Limits, Win, Release, NextEvent, Win, Release]),
+        M::DeadlineIgnoresEvent => Preset::week(&[Win, Release, Day, Day, Win, Release]),
+        M::LapseWhileOpen => Preset::week(&[WinHalf, ReleaseShort, Overdue, Win, Release, Lapse, Win]),
+        M::IdentityUnchecked => Preset::week(&[HidePayments, Win, Release, OtherWallet]),
+        M::RestoreForgetsAmendments => {
+            Preset::week(&[Snapshot, Amend, Win, Release, Restore, CatchUp, Win, Win, Win])
+        }
+        M::RestoreNotBehind => Preset::week(&[Snapshot, Win, Release, Restore, CatchUp, Win, Release]),
+        M::BackEndNotAsked => Preset::week(&[Win, Snapshot, Release, Overdue, Restore, CatchUp, Export]),
+        M::OrdersNotReplayed => {
+            Preset::week(&[ByFile, Win, Snapshot, Release, Export, Import, Restore, CatchUp, Export])
+        }
+        M::RefuseWaiting => Preset::week(&[HoldOrders, Win, Release]),
+        M::ReturnStaysPaid => Preset::week(&[ByFile, Win, Release, Export, Import, Return, Import]),
+        other => unreachable!("mutant {other} has no preset"),
+    }
+}
+
+/// Returns the week that shows a mutant; no steps if another scenario does.
+pub(crate) fn week(mutant: Mutant) -> &'static [Step] {
+    preset(mutant).week
 }
 
 pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
@@ -125,7 +171,10 @@ pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
 }
 
 pub(crate) fn stir(mutant: Mutant, mix: &mut Mix) {
-    if matches!(mutant, Mutant::QuotaIgnored | Mutant::LineIgnored | Mutant::ElectionsRigid) {
+    if matches!(
+        mutant,
+        Mutant::QuotaIgnored | Mutant::LineIgnored | Mutant::ElectionsRigid | Mutant::ZoneNeedsEveryNode
+    ) {
         // A quota is judged only after seconds of calm, a surge needs a node that stays up, and survivors
         // have a deadline only without other faults.
         mix.clear();

@@ -21,6 +21,8 @@ pub mod i15_limits;
 pub mod i15_orders;
 pub mod i15_rest;
 pub mod i15_winners;
+pub mod i16_told;
+pub mod i17_payees;
 pub mod i1_amended;
 pub mod i7_nothing_lost;
 pub mod i8_leases;
@@ -42,6 +44,8 @@ pub mod stops;
 pub mod i15_testing;
 #[cfg(test)]
 pub mod testing;
+#[cfg(test)]
+mod week_testing;
 
 /// Returns the moment of a violation of which only the time is known.
 fn at(at_ms: u64) -> Option<Moment> {

@@ -9,6 +9,8 @@
 //!
 //! Invariant: everything in the summary except the real times follows from the seed.
 
+mod weeks;
+
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::manifest::FileEntry;
 
+pub use self::weeks::week_steps;
 pub use crate::deviations::Deviations;
 use crate::drill::Drill;
 use crate::drill::story::Story;
@@ -72,7 +75,7 @@ pub struct Options {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     pub seed: u64,
-    /// `event` or `queue`.
+    /// `event`, `queue` or `week`.
     pub scenario: String,
     /// `memory` or `rocks`.
     pub engine: String,
@@ -102,6 +105,9 @@ pub struct Summary {
     pub replay: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<Story>>,
+    /// What each step of a week has done.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub diary: Vec<String>,
 }
 
 /// Runs a seed on this thread, which must be simulated already ([`crate::time`]). End the process
@@ -113,6 +119,27 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
         world::mutant::arm(mutant)
             .context(ErrorKind::Invalid, format!("enabling mutant {}", mutant.name()))?;
     }
+    let summary = match week_steps(seed, &options.what)? {
+        Some(steps) => weeks::run(seed, steps),
+        None => run_with_faults(seed, options)?,
+    };
+    let (trace, trace_lines) = trace::end().unwrap_or_else(|error| (error.to_string(), 0));
+    let wall_ms = clock_ms(ClockId::Monotonic) - started_wall_ms;
+    let cpu_ms = cpu_ms() - started_cpu_ms;
+    let speed = summary.simulated_ms as f64 / cpu_ms.max(1) as f64;
+    Ok(Summary {
+        seed,
+        wall_ms,
+        cpu_ms,
+        speed,
+        trace,
+        trace_lines,
+        replay: options.what.replay(seed),
+        ..summary
+    })
+}
+
+fn run_with_faults(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let knobs = knobs(seed, options);
     tracing::info!(target: "sim::run", seed, ?knobs);
     let (mix, schedule) = plan(seed, &knobs, options)?;
@@ -130,7 +157,6 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let must = |verdict: &&Verdict| options.drill.as_ref().is_none_or(|drill| drill.wants(&verdict.id));
     let ok = invariants.iter().filter(must).all(|verdict| verdict.held);
     let mut faults = nemesis.counts;
-    let replay = options.what.replay(seed);
     let amendments = effects::count_amendments(&stage.shared);
     effects::count(&stage.shared, &schedule);
     faults.extend(stage.shared.effects());
@@ -138,7 +164,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
         let mut story = narrator::story(drill, seed, &stage, simulated_ms);
         story.verdicts(invariants.clone());
         story.faults = faults.clone();
-        story.replay = replay.clone();
+        story.replay = options.what.replay(seed);
         Box::new(story)
     });
     for verdict in &invariants {
@@ -147,29 +173,20 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let operations = stage.shared.operations();
     // Its hosts may be broken: dropping them would run their code outside any host.
     std::mem::forget(stage);
-    let (trace, trace_lines) = trace::end().unwrap_or_else(|error| (error.to_string(), 0));
-    let wall_ms = clock_ms(ClockId::Monotonic) - started_wall_ms;
-    let cpu_ms = cpu_ms() - started_cpu_ms;
     Ok(Summary {
-        seed,
         scenario: knobs.scenario.name().to_owned(),
         engine: knobs.engine.to_string(),
         nodes: knobs.topology.nodes().len(),
         mix: mix.iter().map(ToString::to_string).collect(),
         simulated_ms,
-        wall_ms,
-        cpu_ms,
-        speed: simulated_ms as f64 / cpu_ms.max(1) as f64,
         operations,
         faults,
         lost_writes: nemesis.lost_writes,
         amendments,
         invariants,
         ok,
-        trace,
-        trace_lines,
-        replay,
         story,
+        ..Summary::default()
     })
 }
 

@@ -112,10 +112,10 @@ impl Stage {
         }
         let needs_stale = Kind::DamageTicketFile(TicketDamage::StaleBuild);
         let stale = schedule.faults.iter().any(|fault| fault.kind == needs_stale).then(other).transpose()?;
-        let cluster = cluster(knobs, &nodes, &minted);
+        let cluster = cluster(knobs, &nodes, &minted.session_key);
         cluster.validate().map_err(|wrong| OpError::new(ErrorKind::Invalid, wrong))?;
         let setup = Arc::new(Setup { seed, knobs: knobs.clone(), cluster, shared: Arc::default() });
-        let mut sim = simulation(seed, knobs);
+        let mut sim = simulation(seed, knobs, TICK);
         let mut sites = Vec::new();
         for (number, node) in (0..).zip(nodes) {
             let storage = SimStorage::new(knobs.syncs, stream(seed, Purpose::Syncs, number), scratch);
@@ -170,12 +170,12 @@ fn groups(knobs: &Knobs) -> Vec<GroupId> {
     groups
 }
 
-fn simulation(seed: u64, knobs: &Knobs) -> turmoil::Sim<'static> {
+pub(crate) fn simulation(seed: u64, knobs: &Knobs, tick: Duration) -> turmoil::Sim<'static> {
     turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(UNIX_EPOCH + Duration::from_millis(EPOCH_MS))
         .simulation_duration(DURATION_MAX)
-        .tick_duration(TICK)
+        .tick_duration(tick)
         .min_message_latency(Duration::from_millis(*knobs.latency_ms.start()))
         .max_message_latency(Duration::from_millis(*knobs.latency_ms.end()))
         .tcp_capacity(TCP_CAPACITY)
@@ -183,7 +183,7 @@ fn simulation(seed: u64, knobs: &Knobs) -> turmoil::Sim<'static> {
         .build()
 }
 
-fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
+pub(crate) fn cluster(knobs: &Knobs, nodes: &[NodeId], session_key: &SigningKey) -> Cluster {
     let node = |id: &NodeId| Node {
         id: *id,
         roles: knobs.listed_roles(*id),
@@ -204,7 +204,7 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
     Cluster {
         id: None,
         name: "simulated".to_owned(),
-        session_public_key: minted.session_key.verifying_key().to_text(),
+        session_public_key: session_key.verifying_key().to_text(),
         resource_public_key: Some(resource_key().verifying_key().to_text()),
         tls_dir: None,
         admin_token_file: None,
@@ -220,7 +220,7 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
     }
 }
 
-/// Returns `[payout]`. Nodes are handed a client of the bank, so its URL and secret are never read.
+/// Returns `[payout]`. Nodes are handed a client of the bank, so its secret is never read.
 fn payout_settings(limits: Limits) -> Settings {
     Settings {
         url: Some(format!("https://{BANK}.invalid/")),
@@ -233,7 +233,7 @@ fn payout_settings(limits: Limits) -> Settings {
     }
 }
 
-fn tuning(knobs: &Knobs) -> Tuning {
+pub(crate) fn tuning(knobs: &Knobs) -> Tuning {
     let replica = ReplicaConfig {
         snapshot_every_entries: knobs.snapshot_every,
         keep_entries: knobs.keep_entries,

@@ -3,6 +3,9 @@
 //!
 //! Invariant: a test expects of a seed only what every seed must do.
 
+#[path = "seeds/weeks.rs"]
+mod weeks;
+
 use std::process::Command;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hongbao-sim");

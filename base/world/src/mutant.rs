@@ -130,6 +130,34 @@ mutants! {
     StaleRouteAccepted = "stale-route-accepted",
     /// A move counts as complete when its destination is a learner.
     LearnerCounted = "learner-counted",
+    /// One silent node makes its zone count as lost.
+    ZoneNeedsEveryNode = "zone-needs-every-node",
+    /// A node sizes and returns its stock by the last moment's demand, although packets are overdue.
+    BacklogIgnored = "backlog-ignored",
+    /// Repeats of failing orders halt a payer, which then probes with those orders.
+    BadPayeeHalts = "bad-payee-halts",
+    /// Requests that the back end rejected count towards the daily limit.
+    RejectedSendsCount = "rejected-sends-count",
+    /// A user's daily limit counts for each event separately.
+    UserLimitPerEvent = "user-limit-per-event",
+    /// The default deadline of payouts ignores the event's later slots.
+    DeadlineIgnoresEvent = "deadline-ignores-event",
+    /// Money lapses while packets can still be won.
+    LapseWhileOpen = "lapse-while-open",
+    /// A payer sends orders to another wallet than the terms name.
+    IdentityUnchecked = "identity-unchecked",
+    /// A restored cluster goes on with the plan of its snapshot.
+    RestoreForgetsAmendments = "restore-forgets-amendments",
+    /// A restored cluster moves money without catching up.
+    RestoreNotBehind = "restore-not-behind",
+    /// Catching up does not ask the back end what it has paid.
+    BackEndNotAsked = "back-end-not-asked",
+    /// Catching up does not restore the orders that went to a bank.
+    OrdersNotReplayed = "orders-not-replayed",
+    /// An import books an order as refused that the back end still holds as waiting.
+    RefuseWaiting = "refuse-waiting",
+    /// A payment that the bank has returned stays paid in the books.
+    ReturnStaysPaid = "return-stays-paid",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

@@ -54,7 +54,7 @@ impl SimClock {
 
 /// Returns the time within the step inside a host, and the driver's time outside.
 fn elapsed() -> Duration {
-    turmoil::sim_elapsed().or_else(time::elapsed).unwrap_or_default()
+    turmoil::sim_elapsed().or_else(time::elapsed).unwrap_or_default() + time::skipped()
 }
 
 fn elapsed_ms() -> i64 {

@@ -52,6 +52,25 @@ impl SimDisk {
         let mut contents = self.contents.lock();
         contents.epoch += 1;
         contents.full = false;
+        drop(contents);
+        self.remove_tree(below);
+    }
+
+    /// Copies a directory to this disk or another.
+    pub fn copy_tree(&self, from: &Path, other: &SimDisk, to: &Path) {
+        let moved = |path: &PathBuf| Some(to.join(path.strip_prefix(from).ok()?));
+        let source = self.contents.lock();
+        let dirs: Vec<PathBuf> = source.dirs.iter().filter_map(moved).collect();
+        let files = source.files.iter().filter_map(|(path, file)| Some((moved(path)?, Arc::clone(file))));
+        let files: Vec<(PathBuf, File)> = files.collect();
+        drop(source);
+        let mut target = other.contents.lock();
+        target.dirs.extend(to.ancestors().map(Path::to_owned).chain(dirs));
+        target.files.extend(files);
+    }
+
+    pub fn remove_tree(&self, below: &Path) {
+        let mut contents = self.contents.lock();
         contents.files.retain(|path, _| !path.starts_with(below));
         contents.dirs.retain(|path| !path.starts_with(below));
     }

@@ -24,6 +24,7 @@ const OUTSIDE: u64 = u64::MAX;
 
 thread_local! {
     static ELAPSED_NS: Cell<u64> = const { Cell::new(OUTSIDE) };
+    static SKIPPED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static CHANCE: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -44,6 +45,15 @@ pub fn advance(elapsed: Duration) {
     assert!(ELAPSED_NS.get() != OUTSIDE, "only a simulated thread has simulated time");
     assert!(elapsed_ns >= ELAPSED_NS.get(), "simulated time does not run backwards");
     ELAPSED_NS.set(elapsed_ns);
+}
+
+/// Lets time pass at no cost, as if all hosts were suspended: their dates and uptimes jump, but no timer fires.
+pub(crate) fn skip(time: Duration) {
+    SKIPPED.set(SKIPPED.get() + time);
+}
+
+pub(crate) fn skipped() -> Duration {
+    SKIPPED.get()
 }
 
 /// Returns the time since the start; `None` on a thread that is not simulated.
@@ -67,7 +77,7 @@ pub fn monotonic() -> Option<Duration> {
 
 /// Returns the simulated wall clock, without any host's error; `None` on a thread that is not simulated.
 pub fn wall() -> Option<Duration> {
-    Some(Duration::from_millis(EPOCH_MS) + elapsed()?)
+    Some(Duration::from_millis(EPOCH_MS) + skipped() + elapsed()?)
 }
 
 /// Fills `bytes` from the seed; returns false on a thread that is not simulated.

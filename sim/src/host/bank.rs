@@ -7,13 +7,14 @@ use std::future::pending;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use admin::config::Cluster;
 use async_trait::async_trait;
 use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, Uri};
 use parking_lot::Mutex;
 use payment::payout::provider::{Answer, Provider, Transfer};
 use providers::wallet::contract::{self, Kind, Request, Status};
@@ -32,8 +33,7 @@ use crate::history::payouts::Sent;
 use crate::run_state::RunState;
 
 const PORT: u16 = 9_000;
-const PATH: &str = "/payouts";
-const KEY: [u8; 32] = [0x42; 32];
+pub(crate) const KEY: [u8; 32] = [0x42; 32];
 const WRONG_KEY: [u8; 32] = [0x43; 32];
 /// Time that payers wait for an answer.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(1_500);
@@ -46,7 +46,10 @@ struct Counter {
 
 pub async fn run(shared: Arc<RunState>, chance: Stream) -> turmoil::Result {
     let counter = Counter { shared, chance: Mutex::new(chance), secrets: Secrets::from_key(&KEY) };
-    let router = Router::new().route(PATH, post(serve)).with_state(Arc::new(counter));
+    listen(Router::new().route("/", post(serve)).with_state(Arc::new(counter))).await
+}
+
+pub(crate) async fn listen(router: Router) -> turmoil::Result {
     let incoming = SimNet::default().listen(&address()).await?;
     world::net::serve(incoming, router, Limits::for_programs(BANK), pending()).await;
     Ok(())
@@ -86,12 +89,7 @@ async fn serve(State(counter): State<Arc<Counter>>, headers: HeaderMap, body: By
 
 impl Counter {
     fn act(&self, request: &Request) -> Reply {
-        let transfer = &Transfer {
-            id: request.id.parse().expect("payers send the ids of orders"),
-            payee: request.payee.parse().expect("payers send the logins of users"),
-            amount: request.fen,
-            event: request.event.clone(),
-        };
+        let transfer = &transfer_of(request);
         let call = if request.kind == Kind::Send { Call::Send } else { Call::Ask };
         let failures = self.shared.client_faults.bank.lock();
         let chance = &mut self.chance.lock();
@@ -106,7 +104,7 @@ impl Counter {
     }
 }
 
-fn respond(verified: &Verified, secrets: &Secrets, answer: &Answer) -> Response {
+pub(crate) fn respond(verified: &Verified, secrets: &Secrets, answer: &Answer) -> Response {
     let to = |status| contract::Reply::to(&verified.request, status);
     let reply = match answer {
         Answer::Paid(fen) => contract::Reply { fen: *fen, ..to(Status::Paid) },
@@ -114,11 +112,28 @@ fn respond(verified: &Verified, secrets: &Secrets, answer: &Answer) -> Response 
         Answer::Waiting | Answer::Unconfirmed(_) => to(Status::Waiting),
         Answer::Absent => to(Status::Absent),
         Answer::Blocked(reason) => to(Status::Blocked).because(reason),
-        Answer::Paused(reason) => to(Status::Paused).because(reason),
-        Answer::Throttled => return Rejection::Throttled.into_response(),
-        Answer::Unknown(_) => return Rejection::InProgress.into_response(),
+        Answer::Paused(reason) | Answer::DailyLimit(reason) => to(Status::Paused).because(reason),
+        Answer::Throttled(_) => return Rejection::Throttled.into_response(),
+        Answer::Unknown(_) | Answer::Rejected(_) => return Rejection::InProgress.into_response(),
     };
     verified.answer(secrets, &reply)
+}
+
+pub(crate) fn transfer_of(request: &Request) -> Transfer {
+    Transfer {
+        id: request.id.parse().expect("payers send the ids of orders"),
+        payee: request.payee.parse().expect("payers send the logins of users"),
+        amount: request.fen,
+        event: request.event.clone(),
+    }
+}
+
+/// Returns a client of the cluster's wallet. All wallets are on the bank's host, so only the URL's path counts.
+pub(crate) fn client(cluster: &Cluster, clock: &SimClock) -> Wallet {
+    let url = cluster.payout.as_ref().and_then(|settings| settings.url.as_deref());
+    let url: Uri = url.unwrap_or("/").parse().expect("the cluster's settings are valid");
+    let client = WebClient::over(sim_net(), &address(), ANSWERED_WITHIN);
+    Wallet::new(client, url.path(), Secrets::from_key(&KEY), Arc::new(clock.clone()))
 }
 
 /// One process's client of the bank. It records each request to pay before it leaves.
@@ -131,11 +146,9 @@ pub struct BankLine {
 }
 
 impl BankLine {
-    pub fn new(node: NodeId, clock: &SimClock, shared: &Arc<RunState>) -> BankLine {
-        let client = WebClient::over(sim_net(), &address(), ANSWERED_WITHIN);
-        let wallet = Wallet::new(client, PATH, Secrets::from_key(&KEY), Arc::new(clock.clone()));
+    pub fn new(node: NodeId, cluster: &Cluster, clock: &SimClock, shared: &Arc<RunState>) -> BankLine {
         BankLine {
-            wallet,
+            wallet: client(cluster, clock),
             node,
             wall_clock: clock.clone(),
             event_clock: OnceLock::new(),

@@ -48,7 +48,8 @@ pub struct Site {
     pub id: NodeId,
     pub clock: SimClock,
     pub(crate) processor: Arc<Processor>,
-    cluster: Cluster,
+    /// The `cluster.toml` that the next start reads.
+    pub(crate) cluster: Mutex<Cluster>,
     tuning: Tuning,
     /// Secrets that are copied to an empty disk, one set for each build.
     secrets: Vec<Arc<Minted>>,
@@ -89,8 +90,8 @@ impl Site {
     ) -> Arc<Site> {
         let (clock, processor, inside) = Default::default();
         let drive = Mutex::new(Drive { disk: SimDisk::new(), storage, before: None });
-        let site =
-            Site { id, clock, processor, cluster: cluster.clone(), tuning, secrets, shared, drive, inside };
+        let cluster = Mutex::new(cluster.clone());
+        let site = Site { id, clock, processor, cluster, tuning, secrets, shared, drive, inside };
         site.install_secrets();
         Arc::new(site)
     }
@@ -180,8 +181,13 @@ impl Site {
             state: storage.state.image(),
             identity: disk.content(&Path::new(DATA_DIR).join(FILE_NAME)),
         });
-        let net = sim_net_of(self.id, self.secrets[0].roles[&self.id].clone());
-        let line = Arc::new(BankLine::new(self.id, &self.clock, &self.shared));
+        let cluster = self.cluster.lock().clone();
+        let roles = match self.secrets.first() {
+            Some(minted) => &minted.roles[&self.id],
+            None => &cluster.node(self.id)?.roles,
+        };
+        let net = sim_net_of(self.id, roles.clone());
+        let line = Arc::new(BankLine::new(self.id, &cluster, &self.clock, &self.shared));
         let environment = Environment {
             threads: None,
             line: Some(self.processor.clone()),
@@ -196,7 +202,7 @@ impl Site {
             tuning: Tuning { provider: Some(line.clone()), ..self.tuning.clone() },
         };
         let (pushes, mut pushed) = mpsc::unbounded_channel();
-        let mut running = match Running::start(self.cluster.clone(), self.id, environment).await {
+        let mut running = match Running::start(cluster, self.id, environment).await {
             Ok(running) => running,
             Err(failure) => {
                 tracing::error!(node = %self.id, %failure, "did not start");

@@ -10,7 +10,7 @@
 //! Invariant: an attempt without an answer is retried, but a failed verification is final. After the faults
 //! end, the event issues packets at the planned pace again.
 
-mod amender;
+pub(crate) mod amender;
 mod insider;
 pub mod mover;
 mod publisher;

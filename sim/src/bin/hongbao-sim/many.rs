@@ -10,7 +10,7 @@ use clap::Args;
 use shell::output::{Format, print_line, print_text};
 use shell::pipes::write_error;
 use shell::progress::Meter;
-use sim::run::{Deviations, Summary};
+use sim::run::{Deviations, Summary, week_steps};
 
 use super::{Seeds, children};
 
@@ -36,6 +36,7 @@ pub fn run(args: &RunArgs) -> Result<(), OpError> {
     if args.trace.is_some() && seeds.len() != 1 {
         return Err(OpError::new(ErrorKind::Invalid, "--trace records a single seed: remove --seeds"));
     }
+    week_steps(args.seeds.seed, &args.what)?;
     let meter = Meter::bar(Some(args.seeds.seeds));
     let mut broken = Vec::new();
     let mut summaries = Vec::new();
@@ -77,6 +78,9 @@ fn line(summary: &Summary) -> String {
     );
     if 0 < summary.amendments {
         text.push_str(&format!("; amendments that came into force: {}", summary.amendments));
+    }
+    for line in summary.diary.iter().filter(|_| !summary.ok) {
+        text.push_str(&format!("\n    {line}"));
     }
     for verdict in summary.invariants.iter().filter(|verdict| !verdict.held) {
         text.push_str(&format!("\n    {}: {}", verdict.id, verdict.detail));

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use admin::error::{Context, ErrorKind, OpError};
 use clap::Args;
 use shell::output::print_text;
-use sim::run::{Deviations, Summary, played};
+use sim::run::{Deviations, Summary, played, week_steps};
+use sim::steps::{self, Step};
 use sim::{Schedule, shrink};
 use world::disk::{Disk, RealDisk};
 
@@ -22,7 +23,7 @@ pub struct ShrinkArgs {
     /// Maximum number of runs
     #[arg(long, default_value_t = 200)]
     runs: u32,
-    /// Write the reduced schedule to this file (JSON)
+    /// Write the reduced schedule to this file (JSON), or a week's steps as --steps takes them
     #[arg(long)]
     out: PathBuf,
     #[command(flatten)]
@@ -36,6 +37,9 @@ pub fn run(args: &ShrinkArgs) -> Result<(), OpError> {
             ErrorKind::Invalid,
             "a drill cannot be shrunk: remove faults from its file by hand",
         ));
+    }
+    if let Some(steps) = week_steps(args.seed, &args.what)? {
+        return shrink_week(args, steps);
     }
     let (scene, schedule) = played(args.seed, &options(&args.what)?)?;
     let whole = broken(&children::run(args.seed, &args.what, None)?);
@@ -69,4 +73,30 @@ fn write(path: &Path, schedule: &Schedule) -> Result<(), OpError> {
     let doing = || format!("writing {}", path.display());
     let text = serde_json::to_string_pretty(schedule).context(ErrorKind::Other, doing())?;
     RealDisk.publish(path, text.as_bytes()).context(ErrorKind::Other, doing())
+}
+
+/// Removes each step of a week, the last one first, unless the same invariant then holds.
+fn shrink_week(args: &ShrinkArgs, mut steps: Vec<Step>) -> Result<(), OpError> {
+    let run = |steps: &[Step]| {
+        children::run(args.seed, &Deviations { steps: steps.to_vec(), ..args.what.clone() }, None)
+    };
+    let mut least = run(&steps)?;
+    let broken =
+        least.invariants.iter().find(|verdict| verdict.violation_count > 0).map(|verdict| verdict.id.clone());
+    let broken = broken.context(ErrorKind::Invalid, format!("seed {} breaks no invariant", args.seed))?;
+    for place in (0..steps.len()).rev().take(args.runs as usize) {
+        let mut fewer = steps.clone();
+        fewer.remove(place);
+        if fewer.is_empty() {
+            break;
+        }
+        let summary = run(&fewer)?;
+        if summary.invariants.iter().any(|verdict| verdict.id == broken && verdict.violation_count > 0) {
+            steps = fewer;
+            least = summary;
+        }
+    }
+    std::fs::write(&args.out, steps::list(&steps))
+        .context(ErrorKind::Other, format!("writing {}", args.out.display()))?;
+    print_text(&format!("{} steps break {broken}\nreplay: {}", steps.len(), least.replay))
 }

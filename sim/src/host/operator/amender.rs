@@ -72,19 +72,38 @@ impl Amender {
     pub fn add(&self, edition: Edition, terms: Terms) {
         self.terms.lock().insert(edition, terms);
     }
+}
 
-    /// Copies a build directory from the operators' disk to a real one.
-    fn export(&self, build: &BuildDir, to: &Path) -> Result<(), OpError> {
-        for path in self.disk.find(&build.path.to_string_lossy()) {
-            let Ok(below) = path.strip_prefix(&build.path) else { continue };
-            let copy = to.join(below);
-            let folder = copy.parent().expect("a file has a folder");
-            let bytes = self.disk.content(&path).unwrap_or_default();
-            let copied = fs::create_dir_all(folder).and_then(|()| fs::write(&copy, bytes));
-            copied.context(ErrorKind::Other, "copying the build")?;
-        }
-        Ok(())
+/// Copies a build directory from the operators' disk to a real one.
+fn export(disk: &SimDisk, build: &BuildDir, to: &Path) -> Result<(), OpError> {
+    for path in disk.find(&build.path.to_string_lossy()) {
+        let Ok(below) = path.strip_prefix(&build.path) else { continue };
+        let copy = to.join(below);
+        let folder = copy.parent().expect("a file has a folder");
+        let bytes = disk.content(&path).unwrap_or_default();
+        let copied = fs::create_dir_all(folder).and_then(|()| fs::write(&copy, bytes));
+        copied.context(ErrorKind::Other, "copying the build")?;
     }
+    Ok(())
+}
+
+/// Runs `plan amend` on the operators' disk, and returns the directory that it has written to `out`.
+pub(crate) fn plan_amended(
+    disk: &SimDisk,
+    base: &BuildDir,
+    terms: &Terms,
+    progress: Progress,
+    seed: Seed,
+    out: &Path,
+) -> Result<BuildDir, OpError> {
+    let tree = in_real_directory(|scratch| {
+        export(disk, base, &scratch.join("old"))?;
+        read_tree(&run_planner(scratch, terms, progress, seed)?)
+    })?;
+    write_tree(disk, out, &tree);
+    let dir = BuildDir::load(Arc::new(disk.mount()), out).expect("the planner's directory can be loaded");
+    amend::note_planned(base, &dir)?;
+    Ok(dir)
 }
 
 /// Amends the build in `scratch/old`, and returns the new directory. Panics if the planner fails for any reason
@@ -202,7 +221,7 @@ impl Tools {
         let switched = persist(|| async {
             let (event, _) = event::active(&self.connected).await?;
             let request = AmendRequest { undo, ..AmendRequest::new(build, &event)? };
-            amend::amend(&self.connected, &request).await
+            amend::switch(&self.connected, build, &request).await
         });
         let outcome = switched.await.inspect_err(|_| self.shared.happened("switches-failed"))?;
         outcome.report.event.iter().for_each(|event| self.shared.learn_switch(event));
@@ -226,14 +245,8 @@ impl Tools {
         let (changes, said): (Vec<Change>, Vec<String>) = made.unzip();
 
         let seed = Seed::from_number(chance.random());
-        let tree = in_real_directory(|scratch| {
-            self.amender.export(&base.dir, &scratch.join("old"))?;
-            read_tree(&run_planner(scratch, &terms, progress, seed)?)
-        })?;
         let path = base.dir.path.with_file_name(format!("amended{}", self.amender.terms.lock().len()));
-        write_tree(&self.amender.disk, &path, &tree);
-        let dir = BuildDir::load(Arc::new(self.amender.disk.mount()), &path);
-        let dir = dir.expect("the planner's directory can be loaded");
+        let dir = plan_amended(&self.amender.disk, &base.dir, &terms, progress, seed, &path)?;
 
         let orders = &terms.orders();
         let without_share = &terms.without_share(begun.len());

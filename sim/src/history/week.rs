@@ -1,0 +1,107 @@
+//! What outsiders saw of a week: users in their apps, sponsors and payees on their accounts, and treasurers in
+//! the output of commands. Amounts are fen.
+//!
+//! Invariant: a restore takes nothing out of this history.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use payment::payout::id::{OrderId, PurseId};
+use ticket::id::{BatchId, BuildId, PacketId};
+use ticket::user::Login;
+
+#[derive(Clone, Debug, Default)]
+pub struct WeekHistory {
+    pub events: Vec<SeenEvent>,
+    pub payments: Vec<Payment>,
+    /// Payees for whom the back end has failed at some time.
+    pub troubled: BTreeSet<Login>,
+    pub releases: Vec<SeenRelease>,
+    pub limits: Option<DailyLimits>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct DailyLimits {
+    pub total: u64,
+    pub user: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct SeenEvent {
+    pub build: BuildId,
+    /// The sponsors' orders, by the last amendment that the operator saw come into force.
+    pub funded: BTreeMap<BatchId, u64>,
+    pub told: BTreeMap<(Login, PacketId), Told>,
+    pub first_lapse_ms: Option<u64>,
+    /// `None` until the event is finished.
+    pub outcome: Option<EventOutcome>,
+}
+
+/// A packet whose open was acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub struct Told {
+    pub fen: u64,
+    /// Times of the first acknowledgement, and of the last one that the cluster had to store anew.
+    pub first_ms: u64,
+    pub last_ms: u64,
+    /// True once a command on finance's machine has shown it.
+    pub is_known_to_finance: bool,
+    /// True if it was on lost disks only, or the account of a restore lists it as lost.
+    pub may_be_lost: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct EventOutcome {
+    pub refunded: u64,
+    pub purses: BTreeMap<Login, ShownPurse>,
+}
+
+/// The output of `payout show`.
+#[derive(Clone, Debug, Default)]
+pub struct ShownPurse {
+    pub packets: BTreeSet<PacketId>,
+    pub paid: u64,
+    /// Money that is owed, held or lapsed.
+    pub unpaid: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PaidBy {
+    Wallet,
+    /// A wallet that the terms do not name.
+    OtherWallet,
+    Bank,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Payment {
+    pub id: OrderId,
+    pub payee: Login,
+    pub fen: u64,
+    pub by: PaidBy,
+    pub at_ms: u64,
+    pub day: u64,
+    pub is_returned: bool,
+}
+
+/// A release after which payouts ran, and the wallet worked for all but the troubled payees.
+#[derive(Clone, Debug)]
+pub struct SeenRelease {
+    pub build: BuildId,
+    pub at_ms: u64,
+    pub day: u64,
+    /// All that was released so far to each payee who had no trouble until then.
+    pub healthy: BTreeMap<Login, u64>,
+}
+
+impl WeekHistory {
+    /// Adds up the payments that `counts` chooses.
+    pub fn paid(&self, counts: impl Fn(&Payment) -> bool) -> u64 {
+        self.payments.iter().filter(|payment| counts(payment)).map(|payment| payment.fen).sum()
+    }
+
+    /// Returns what a user has received in an event, and kept.
+    pub fn received(&self, build: BuildId, user: &Login) -> u64 {
+        let purse = PurseId::of(build, user);
+        self.paid(|payment| payment.id.purse == purse && !payment.is_returned)
+    }
+}

@@ -1,0 +1,100 @@
+//! I17: one payee's trouble delays no other payee. The wallet also sees whether a user's daily limit is kept.
+//!
+//! Limits: a delay shows only if it exceeds [`PAID_WITHIN_MS`]. Nobody is late on a day whose limit has no room
+//! for another order.
+
+use payment::payout::id::PurseId;
+use ticket::user::Login;
+
+use super::{Findings, Verdict, at};
+use crate::history::week::{PaidBy, Payment, SeenRelease, WeekHistory};
+
+/// Time in which a lease passes to another payer, and a halted payer finds that the back end works.
+pub const PAID_WITHIN_MS: u64 = 12_000;
+/// Part of a day's limit that payers may have reserved without spending it, in percent.
+const RESERVED_PERCENT: u64 = 10;
+
+pub fn check(history: &WeekHistory) -> Verdict {
+    let mut findings = Findings::new("I17", "one payee's trouble delays no other payee");
+    for release in &history.releases {
+        for (user, fen) in &release.healthy {
+            findings.must(!is_waiting(history, release, user), at(release.at_ms), || {
+                let SeenRelease { build, at_ms, .. } = release;
+                format!(
+                    "user {user} had no trouble, but lacked some of his {fen} fen of build {build} \
+                     {PAID_WITHIN_MS} ms after the release at {at_ms} ms"
+                )
+            });
+        }
+    }
+    let troubled = history.troubled.len();
+    let seen = |purses| format!("{purses} purses were paid in time, beside {troubled} payees in trouble");
+    findings.verdict(seen).or_nothing_to_see()
+}
+
+/// Returns true if a healthy payee lacks money that no limit holds back.
+pub fn is_waiting(history: &WeekHistory, release: &SeenRelease, user: &Login) -> bool {
+    let is_in_time = |payment: &Payment| payment.at_ms <= release.at_ms + PAID_WITHIN_MS;
+    let purse = PurseId::of(release.build, user);
+    if history.paid(|payment| payment.id.purse == purse && is_in_time(payment)) >= release.healthy[user] {
+        return false;
+    }
+    let Some(limits) = history.limits else { return true };
+    let is_of_day = |payment: &Payment| payment.day == release.day && is_in_time(payment);
+    let reserved = limits.total * RESERVED_PERCENT / 100;
+    let day_has_room = history.paid(is_of_day) + limits.user + reserved <= limits.total;
+    day_has_room && history.paid(|payment| payment.payee == *user && is_of_day(payment)) < limits.user
+}
+
+/// Checks the part of I15 that spans events: no user gets more from the wallet on one day than his limit.
+pub fn check_user_limit(history: &WeekHistory) -> Option<Verdict> {
+    let limit = history.limits?.user;
+    let mut findings = Findings::new("I15", "a user's daily limit spans events");
+    for Payment { payee, day, at_ms, .. } in &history.payments {
+        let paid =
+            history.paid(|other| other.by == PaidBy::Wallet && other.payee == *payee && other.day == *day);
+        findings.must(paid <= limit, at(*at_ms), || {
+            format!("user {payee} received {paid} fen on one day, but the limit is {limit}")
+        });
+    }
+    Some(findings.verdict(|payments| format!("{payments} payments kept the limit")).or_nothing_to_see())
+}
+
+#[cfg(test)]
+mod tests {
+    use ticket::id::BuildId;
+
+    use super::*;
+    use crate::history::week::DailyLimits;
+    use crate::oracle::week_testing::{USER, sound};
+
+    #[test]
+    fn a_healthy_payee_who_is_paid_late_is_found() {
+        let mut history = sound();
+        history.payments[0].at_ms = history.releases[0].at_ms + PAID_WITHIN_MS;
+        assert!(check(&history).held);
+        history.payments[0].at_ms += 1;
+        assert!(!check(&history).held);
+    }
+
+    #[test]
+    fn only_a_limit_that_is_reached_excuses_a_delay() {
+        let mut history = sound();
+        history.releases[0].healthy.insert(USER, 300);
+        for (total, user, is_excused) in [(9_000, 300, false), (9_000, 200, true), (400, 300, true)] {
+            history.limits = Some(DailyLimits { total, user });
+            assert_eq!(check(&history).held, is_excused, "limits of {total} and {user}");
+        }
+    }
+
+    #[test]
+    fn two_events_share_a_users_daily_limit() {
+        let mut history = sound();
+        history.limits = Some(DailyLimits { total: 9_000, user: 300 });
+        let id = PurseId::of(BuildId([2; 16]), &USER).order(0);
+        history.payments.push(Payment { id, ..history.payments[0] });
+        assert!(!check_user_limit(&history).expect("a verdict").held);
+        history.payments[1].day += 1;
+        assert!(check_user_limit(&history).expect("a verdict").held);
+    }
+}

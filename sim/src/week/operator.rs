@@ -1,0 +1,376 @@
+//! The operator of a week, who is also its first treasurer, takes the steps in turn and then finishes every event.
+//!
+//! Invariant: a step may be refused only if [`may_be_refused`] says so, or while a restored cluster has not caught
+//! up. Any other failure ends the week.
+
+mod events;
+mod files;
+mod machines;
+mod payouts;
+mod restores;
+mod users;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::clients;
+use admin::config::Cluster;
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
+use admin::money::release::Treasury;
+use admin::security::people::{Approval, ApprovalState};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use http::Method;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use payment::payout::settings::DAY;
+use rand::RngExt;
+use ticket::sign::SigningKey;
+use world::rng::{Seed, Stream};
+use world::{Clock, UnixMs, ZoneId};
+
+use super::Shared;
+use super::outside::{Outside, Trouble, now};
+use super::steps::Step;
+use crate::env::clock::SimClock;
+use crate::env::disk::SimDisk;
+use crate::env::net::sim_net_as_treasurer;
+use crate::env::time::{self, EPOCH_MS};
+use crate::event::terms::Terms;
+use crate::history::week::SeenEvent;
+use crate::knobs::{Knobs, Purpose, stream};
+
+/// The treasurer who runs the commands, and the one who approves them. Their names are also their tokens.
+const TREASURER: &str = "ada";
+const APPROVER: &str = "bo";
+const REASON: &str = "simulated";
+const AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// Time for which a command is repeated that gets no answer.
+const PATIENCE_MS: u64 = 30_000;
+/// One attempt in this many is killed, unless it ends within a drawn time.
+const INTERRUPTED_ONE_IN: u32 = 2;
+const INTERRUPTED_WITHIN_MS: u64 = 600;
+const STEP_WITHIN: Duration = Duration::from_secs(180);
+/// Time in which nodes read the records again after a skip.
+const AWAKE_AFTER: Duration = Duration::from_millis(300);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// What a step has done, in words; `None` if it found nothing to do.
+type Done = Result<Option<String>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Open,
+    Closed,
+    Finished,
+    Deleted,
+}
+
+/// An event as the operator remembers it.
+struct Event {
+    /// The original and the amendments that can be taken back. The last one is in force.
+    editions: Vec<(BuildDir, Terms)>,
+    phase: Phase,
+    /// True if treasurers chose a deadline before the event's end.
+    has_short_deadline: bool,
+    apps: Vec<users::App>,
+    /// Answers of the bank that are not booked yet, the oldest first.
+    answers: Vec<files::BankAnswer>,
+}
+
+pub(super) struct Operator {
+    knobs: Knobs,
+    chance: Stream,
+    shared: Arc<Shared>,
+    session_key: SigningKey,
+    /// The operator's `cluster.toml`.
+    cluster: Cluster,
+    /// Finance's disk.
+    disk: SimDisk,
+    events: Vec<Event>,
+    snapshot: Option<restores::Snapshot>,
+    /// True from a restore until the cluster has caught up.
+    is_behind: bool,
+    was_restored: bool,
+    lost_zone: Option<ZoneId>,
+    /// Chance for the moments at which commands are killed; `None` while none is.
+    interruptions: Mutex<Option<Stream>>,
+    is_crash_due: bool,
+}
+
+/// Returns true for a step that the operator tries without knowing whether its time has come.
+fn may_be_refused(step: Step) -> bool {
+    use Step::*;
+    matches!(step, Amend | Undo | ReleaseShort | Extend | Export | Import | Lapse | CloseOrders)
+}
+
+/// Returns true for a step that does not wait for a lost zone, nor for a restored cluster to catch up.
+fn is_taken_at_once(step: Step) -> bool {
+    use Step::*;
+    matches!(step, Win | WinHalf | Reopen | Day | Release | Resume | Export | Lapse | CatchUp | ZoneBack)
+}
+
+fn token_file(person: &str) -> PathBuf {
+    Path::new("/etc").join(person)
+}
+
+fn not_yet<T>(what: impl Into<String>) -> Result<T> {
+    Err(OpError::new(ErrorKind::Unavailable, what))
+}
+
+async fn skip_to(date: UnixMs) {
+    time::skip(date.since(now()));
+    tokio::time::sleep(AWAKE_AFTER).await;
+}
+
+impl Operator {
+    pub fn new(
+        seed: u64,
+        knobs: Knobs,
+        cluster: Cluster,
+        session_key: SigningKey,
+        shared: Arc<Shared>,
+    ) -> Operator {
+        Operator {
+            knobs,
+            chance: stream(seed, Purpose::Week, 1),
+            shared,
+            session_key,
+            cluster,
+            disk: SimDisk::new(),
+            events: Vec::new(),
+            snapshot: None,
+            is_behind: false,
+            was_restored: false,
+            lost_zone: None,
+            interruptions: Mutex::default(),
+            is_crash_due: false,
+        }
+    }
+
+    pub async fn run(mut self, steps: Vec<Step>) {
+        let ending = self.take_all(&steps).await;
+        self.shared.diary.lock().ending = Some(ending.map_err(|failure| failure.message));
+    }
+
+    async fn take_all(&mut self, steps: &[Step]) -> Result<()> {
+        self.set_up(steps).await?;
+        self.take(Step::NextEvent).await?;
+        for step in steps {
+            if !is_taken_at_once(*step) {
+                self.mend().await?;
+            }
+            self.take(*step).await?;
+        }
+        self.mend().await?;
+        for _ in self.before(Phase::Finished) {
+            self.take(Step::Finish).await?;
+        }
+        Ok(())
+    }
+
+    async fn mend(&mut self) -> Result<()> {
+        if self.lost_zone.is_some() {
+            self.take(Step::ZoneBack).await?;
+        }
+        if self.is_behind {
+            self.take(Step::CatchUp).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes a step, for each unfinished event if it is about payouts.
+    async fn take(&mut self, step: Step) -> Result<()> {
+        use Step::*;
+        let numbers = match step {
+            Credit | Release | Pause | Resume | Extend | Export | Import | Return | PayLate | Lapse
+            | CloseOrders => self.before(Phase::Finished),
+            _ => vec![self.newest()],
+        };
+        for number in numbers {
+            let crash = matches!(step, Amend | Release | Export | Import | CatchUp | Finish)
+                .then(|| self.plan_crash())
+                .flatten();
+            let done = tokio::time::timeout(STEP_WITHIN, self.begin(step, number)).await;
+            self.record(step, done.unwrap_or_else(|_| not_yet("it hangs")))?;
+            if let Some(crash) = crash {
+                crash.await.context(ErrorKind::Other, "crashing a node")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a step's outcome into the diary. Fails if the step had to succeed.
+    fn record(&self, step: Step, done: Done) -> Result<()> {
+        let is_premature = self.is_behind && !matches!(step, Step::Restore | Step::CatchUp);
+        let words = match done {
+            Ok(None) => "nothing to do".to_owned(),
+            Ok(Some(words)) => {
+                self.shared.state.happened(&step.to_string());
+                words
+            }
+            Err(failure) if is_premature || (failure.kind == ErrorKind::Refused && may_be_refused(step)) => {
+                self.shared.state.happened(&format!("{step}-refused"));
+                format!("refused: {}", failure.message.replace('\n', " "))
+            }
+            Err(failure) => return Err(failure.prefixed(step)),
+        };
+        let hour = now().since(UnixMs(EPOCH_MS)).as_secs() / HOUR.as_secs();
+        let line = format!("{:>6} ms, hour {hour:>3}  {step:13}  {words}", time::elapsed_ms());
+        tracing::info!(target: "sim::week", "{line}");
+        self.shared.diary.lock().lines.push(line);
+        Ok(())
+    }
+
+    fn begin(&mut self, step: Step, number: usize) -> LocalBoxFuture<'_, Done> {
+        match step {
+            Step::ByFile | Step::Limits => async { Ok(Some("in force all week".to_owned())) }.boxed_local(),
+            Step::Interrupt | Step::Crash => async move { self.expect_fault(step) }.boxed_local(),
+            Step::Win => self.win(users::ALL_RELEASED_PERCENT).boxed_local(),
+            Step::WinHalf => self.win(users::HALF_PERCENT).boxed_local(),
+            Step::Reopen => self.reopen().boxed_local(),
+            Step::Day => {
+                skip_to(now().plus(DAY)).map(|()| Ok(Some("it has passed".to_owned()))).boxed_local()
+            }
+            Step::Overdue => self.pass_next_deadline().boxed_local(),
+            Step::NextEvent => self.next_event().boxed_local(),
+            Step::Amend => self.amend(number).boxed_local(),
+            Step::Undo => self.undo(number).boxed_local(),
+            Step::StopSponsor => self.stop_sponsor(number).boxed_local(),
+            Step::Credit => self.credit(number).boxed_local(),
+            Step::Release => self.release(number, None).boxed_local(),
+            Step::ReleaseShort => self.release_short(number).boxed_local(),
+            Step::Follow => self.follow(number).boxed_local(),
+            Step::Pause => self.pause(number).boxed_local(),
+            Step::Resume => self.resume(number).boxed_local(),
+            Step::Extend => self.extend(number).boxed_local(),
+            Step::Export => self.export(number).boxed_local(),
+            Step::Import => self.import(number).boxed_local(),
+            Step::Return => async move { Ok(self.return_payment(number)) }.boxed_local(),
+            Step::PayLate => self.pay_late(number).boxed_local(),
+            Step::Lapse => self.lapse(number).boxed_local(),
+            Step::CloseOrders => self.close_orders(number).boxed_local(),
+            Step::FailPayees => async move { self.trouble(Trouble::Fails) }.boxed_local(),
+            Step::HidePayments => async move { self.trouble(Trouble::HidesPayments) }.boxed_local(),
+            Step::BlockPayees => async move { self.trouble(Trouble::Blocked) }.boxed_local(),
+            Step::CapPayees => async move { self.trouble(Trouble::Capped) }.boxed_local(),
+            Step::HoldOrders => async move { self.trouble(Trouble::Waits) }.boxed_local(),
+            Step::Heal => self.heal().boxed_local(),
+            Step::OtherWallet => self.use_other_wallet().boxed_local(),
+            Step::MoveWallet => self.move_wallet().boxed_local(),
+            Step::Snapshot => self.save().boxed_local(),
+            Step::Restore => self.restore().boxed_local(),
+            Step::CatchUp => self.catch_up().boxed_local(),
+            Step::LoseBuild => self.lose_build(number).boxed_local(),
+            Step::AddNode => self.add_node().boxed_local(),
+            Step::RemoveNode => self.remove_node().boxed_local(),
+            Step::FailOver => self.fail_over().boxed_local(),
+            Step::ZoneBack => self.bring_zone_back().boxed_local(),
+            Step::Finish => self.finish().boxed_local(),
+            Step::Delete => self.delete().boxed_local(),
+        }
+    }
+
+    fn expect_fault(&mut self, fault: Step) -> Done {
+        match fault {
+            Step::Crash => self.is_crash_due = true,
+            _ => *self.interruptions.lock() = Some(Seed::from_number(self.chance.random()).stream(0)),
+        }
+        Ok(Some("strikes later steps".to_owned()))
+    }
+
+    /// Returns the time after which the next attempt at a command is killed.
+    fn attempt_life(&self) -> Duration {
+        let mut interruptions = self.interruptions.lock();
+        let Some(chance) = interruptions.as_mut() else { return STEP_WITHIN };
+        let short = Duration::from_millis(chance.random_range(0..INTERRUPTED_WITHIN_MS));
+        if chance.random_ratio(1, INTERRUPTED_ONE_IN) { short } else { STEP_WITHIN }
+    }
+
+    fn newest(&self) -> usize {
+        self.events.len().saturating_sub(1)
+    }
+
+    /// Returns the numbers of the events that have not reached a phase.
+    fn before(&self, phase: Phase) -> Vec<usize> {
+        (0..self.events.len()).filter(|number| self.events[*number].phase < phase).collect()
+    }
+
+    /// Returns the directory of an event's plan in force.
+    fn dir(&self, number: usize) -> &BuildDir {
+        let (dir, _) = self.events[number].editions.last().expect("an event has a plan");
+        dir
+    }
+
+    fn outside(&self) -> MutexGuard<'_, Outside> {
+        self.shared.outside.lock()
+    }
+
+    fn seen(&self, number: usize) -> MappedMutexGuard<'_, SeenEvent> {
+        MutexGuard::map(self.outside(), |outside| &mut outside.history.events[number])
+    }
+
+    fn connect_as(&self, person: &str) -> Result<Connected> {
+        let cluster = Cluster { admin_token_file: Some(token_file(person)), ..self.cluster.clone() };
+        Connected::to(cluster, sim_net_as_treasurer(person), &self.disk.mount())
+    }
+
+    fn treasury(&self, dir: &BuildDir) -> Result<Treasury> {
+        let net = sim_net_as_treasurer(TREASURER);
+        let near = self.knobs.topology.voters().into_iter().find(|node| Some(node.zone()) != self.lost_zone);
+        let kv = Arc::new(clients::kv(&self.cluster, &net, near));
+        let queue = Arc::new(clients::queue(&self.cluster, &net, near)?);
+        let clock: Arc<dyn Clock> = Arc::new(SimClock::default());
+        Ok(Treasury::new(kv, queue, dir, &clock))
+    }
+
+    /// Runs a command, and repeats it after each approval, and while it gets no answer.
+    async fn command<T>(&self, attempt: impl AsyncFn(&Connected) -> Result<T>) -> Result<T> {
+        let connected = self.connect_as(TREASURER)?;
+        let until_ms = time::elapsed_ms() + PATIENCE_MS;
+        loop {
+            let failure =
+                match tokio::time::timeout(self.attempt_life(), attempt(&connected).boxed_local()).await {
+                    Ok(Ok(done)) => return Ok(done),
+                    Ok(Err(failure)) => failure,
+                    Err(_) => {
+                        self.shared.state.happened("commands-killed");
+                        continue;
+                    }
+                };
+            tracing::info!(target: "sim::operator", exit = ?failure.kind, %failure, "the attempt failed");
+            if time::elapsed_ms() > until_ms || !self.prepare_repeat(&failure).boxed_local().await {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// Returns true once a failed command is worth repeating.
+    async fn prepare_repeat(&self, failure: &OpError) -> bool {
+        let is_transient = match failure.kind {
+            ErrorKind::Refused => match self.approve(&failure.message).await {
+                Ok(is_approved) => return is_approved,
+                Err(_) => true,
+            },
+            _ => failure.is_transient(),
+        };
+        tokio::time::sleep(AGAIN_AFTER).await;
+        is_transient
+    }
+
+    /// Has the second treasurer approve the request that a refusal names. Returns false if it names none.
+    async fn approve(&self, refusal: &str) -> Result<bool> {
+        let approver = self.connect_as(APPROVER)?;
+        let requests: BTreeMap<String, Approval> = approver.get("/v1/approvals").await?;
+        let mut waiting = requests.iter().filter(|(_, request)| request.state == ApprovalState::Waiting);
+        let Some((id, _)) = waiting.find(|(id, _)| refusal.contains(id.as_str())) else { return Ok(false) };
+        let path = format!("/v1/approvals/{id}");
+        let _: Approval = approver.call_any(|_| false, Method::POST, &path, Bytes::new()).await?;
+        self.shared.state.happened("approvals");
+        Ok(true)
+    }
+}

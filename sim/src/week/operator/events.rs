@@ -1,0 +1,249 @@
+//! The life of an event: activating, amending, closing, refunding and deleting it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use admin::api::{Accept, EventRequest, Step};
+use admin::error::{Context, ErrorKind, Result};
+use admin::event;
+use admin::event::amend::{self, AmendRequest};
+use admin::event::distribute::{BuildDir, Schedule};
+use admin::money::archive;
+use admin::money::deletion::CheckedDeletion;
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use ticket::control::{EventRecord, EventState};
+use ticket::rules::{UNSET, sponsor_key};
+use world::rng::Seed;
+
+use super::{Done, Event, Operator, Phase, not_yet};
+use crate::drill::Slots;
+use crate::env::time::{self, EPOCH_MS};
+use crate::event::{Minted, terms, write_tree};
+use crate::history::week::{EventOutcome, SeenEvent, ShownPurse};
+use crate::host::operator::amender::plan_amended;
+use crate::knobs::Knobs;
+use crate::schedule::{Change, list};
+use crate::week::outside::now;
+
+const SLOT_MS: u64 = 3_600_000;
+const FIRST_SLOT_AFTER_MS: u64 = SLOT_MS / 6;
+/// Shorter than a ticket's life, and so long that an event outlasts `deadline_days`.
+const BETWEEN_SLOTS_MS: u64 = 19 * SLOT_MS;
+const CHANGES_PER_AMENDMENT: u32 = 3;
+
+/// Returns the folder with all directories of an event.
+pub fn folder(number: usize) -> PathBuf {
+    PathBuf::from(format!("/events/{number}"))
+}
+
+/// Returns the copy of an event's original directory, which was made before it began.
+pub fn backup(number: usize) -> PathBuf {
+    PathBuf::from(format!("/backups/{number}/build"))
+}
+
+impl Operator {
+    pub(super) fn load(&self, path: &Path) -> Result<BuildDir> {
+        BuildDir::load(Arc::new(self.disk.mount()), path)
+    }
+
+    pub(super) async fn next_event(&mut self) -> Done {
+        for number in self.before(Phase::Closed) {
+            self.change(number, Step::Close { grace_ms: None }).await?;
+            self.events[number].phase = Phase::Closed;
+        }
+        let number = self.events.len();
+        let first_ms = now().0 - EPOCH_MS + FIRST_SLOT_AFTER_MS;
+        let slots = Slots { first_ms, length_ms: SLOT_MS, gap_ms: BETWEEN_SLOTS_MS, count: self.knobs.slots };
+        let knobs = Knobs { slots_at: Some(slots), ..self.knobs.clone() };
+        let minted = Minted::mint(self.chance.random(), &knobs, &[])?;
+        let path = folder(number).join("build");
+        write_tree(&self.disk, &path, &minted.build);
+        write_tree(&self.disk, &backup(number), &minted.build);
+        let dir = self.load(&path)?;
+        self.deploy_keys(&dir, &self.cluster.nodes)?;
+        self.push(&dir).await?;
+        self.load_instant(&dir).await?;
+        let accept = BTreeSet::from([Accept::Seeded]);
+        self.command(async |connected| dir.activate(connected, Schedule::AsPlanned, &accept, false).await)
+            .await?;
+
+        let build = dir.manifest.build;
+        let editions = vec![(dir, terms(&knobs)?)];
+        let apps = self.new_apps();
+        self.events.push(Event {
+            editions,
+            phase: Phase::Open,
+            has_short_deadline: false,
+            apps,
+            answers: Vec::new(),
+        });
+        let seen = SeenEvent {
+            build,
+            funded: BTreeMap::new(),
+            told: BTreeMap::new(),
+            first_lapse_ms: None,
+            outcome: None,
+        };
+        self.outside().history.events.push(seen);
+        self.note_funding(number);
+        Ok(Some(format!("event {number} has build {build}")))
+    }
+
+    fn note_funding(&self, number: usize) {
+        let batches = self.dir(number).manifest.batches.iter();
+        self.seen(number).funded = batches.map(|batch| (batch.batch, batch.amount_fen.get())).collect();
+    }
+
+    /// Repeats `deploy push` until every node answers and has its files.
+    pub(super) async fn push(&self, dir: &BuildDir) -> Result<()> {
+        self.command(async |connected| {
+            for node in &self.cluster.nodes {
+                connected.reach(node).await?;
+            }
+            match dir.push(connected).await?.iter().find(|node| node.verified < node.expected) {
+                Some(node) => not_yet(format!("{} lacks files", node.node)),
+                None => Ok(()),
+            }
+        })
+        .await
+    }
+
+    /// Pushes the events that are not deleted.
+    pub(super) async fn push_kept(&self) -> Result<()> {
+        for number in self.before(Phase::Deleted) {
+            self.push(self.dir(number)).await?;
+        }
+        Ok(())
+    }
+
+    async fn load_instant(&self, dir: &BuildDir) -> Result<u64> {
+        let treasury = self.treasury(dir)?;
+        self.command(async |_| shell::instant::load(treasury.money(), dir).await).await
+    }
+
+    pub(super) async fn event_record(&self, number: usize) -> Result<EventRecord> {
+        let build = self.dir(number).manifest.build;
+        let (record, _) = self.command(async |connected| event::of_build(connected, build).await).await?;
+        record.context(ErrorKind::NotFound, format!("the cluster does not know event {number}"))
+    }
+
+    pub(super) async fn change(&self, number: usize, step: Step) -> Result<()> {
+        self.command(async |connected| {
+            let record = self.event_record(number).await?;
+            let request =
+                EventRequest { build: Some(record.build), ..EventRequest::new(&record, step.clone()) };
+            event::change(connected, request).await.map(drop)
+        })
+        .await
+    }
+
+    pub(super) async fn amend(&mut self, number: usize) -> Done {
+        if self.events[number].phase != Phase::Open {
+            return Ok(None);
+        }
+        let (base, mut terms) = self.events[number].editions.last().cloned().expect("an event has a plan");
+        let drawn = (0..CHANGES_PER_AMENDMENT).filter_map(|_| Change::ALL.choose(&mut self.chance).copied());
+        let changes: Vec<Change> = drawn.collect();
+        let carries_over = changes.contains(&Change::CarryOver);
+        let progress =
+            self.command(async |connected| amend::progress(connected, &base, carries_over).await).await?;
+        let begun = base.manifest.slots.len() - progress.open.len();
+        let said: Vec<String> =
+            changes.iter().filter_map(|change| terms.change(*change, begun, &mut self.chance)).collect();
+        let path = folder(number).join(format!("amended-{}", time::elapsed_ms()));
+        let seed = Seed::from_number(self.chance.random());
+        let dir = plan_amended(&self.disk, &base, &terms, progress, seed, &path)?;
+        self.push(&dir).await?;
+        self.load_instant(&dir).await?;
+        self.switch(&dir, false).await?;
+        self.events[number].editions.push((dir, terms));
+        self.note_funding(number);
+        Ok(Some(list(&said)))
+    }
+
+    pub(super) async fn undo(&mut self, number: usize) -> Done {
+        if self.events[number].phase != Phase::Open || self.events[number].editions.len() == 1 {
+            return Ok(None);
+        }
+        self.switch(self.dir(number), true).await?;
+        self.events[number].editions.pop();
+        self.push(self.dir(number)).await?;
+        self.note_funding(number);
+        Ok(Some(format!("{} is in force", self.dir(number).path.display())))
+    }
+
+    async fn switch(&self, dir: &BuildDir, undo: bool) -> Result<()> {
+        self.command(async |connected| {
+            let (record, _) = event::active(connected).await?;
+            let request = AmendRequest { undo, ..AmendRequest::new(dir, &record)? };
+            amend::switch(connected, dir, &request).await.map(drop)
+        })
+        .await
+    }
+
+    pub(super) async fn stop_sponsor(&mut self, number: usize) -> Done {
+        if self.events[number].phase != Phase::Open {
+            return Ok(None);
+        }
+        let record = self.event_record(number).await?;
+        let stopped = record.steering.rules.at(now()).stopped_sponsors.first().copied();
+        let sponsors: Vec<u32> =
+            self.dir(number).manifest.batches.iter().map(|batch| batch.sponsor_id).collect();
+        let (sponsor, state) = match stopped {
+            Some(sponsor) => (sponsor, UNSET),
+            None => {
+                (*sponsors.choose(&mut self.chance).expect("an event has sponsors"), ticket::rules::STOPPED)
+            }
+        };
+        let rules = BTreeMap::from([(sponsor_key(sponsor), state.to_owned())]);
+        self.change(number, Step::SetRules { rules, ttl_ms: None }).await?;
+        Ok(Some(format!("sponsor {sponsor}: {state}")))
+    }
+
+    /// Closes the oldest event, pays its winners in whatever way is left, and refunds the rest.
+    pub(super) async fn finish(&mut self) -> Done {
+        let Some(number) = self.before(Phase::Finished).first().copied() else { return Ok(None) };
+        if self.event_record(number).await?.state != EventState::Ended {
+            self.change(number, Step::Close { grace_ms: Some(0) }).await?;
+        }
+        self.events[number].phase = Phase::Closed;
+        self.resume(number).await?;
+        self.release(number, None).await?;
+        let treasury = self.treasury(self.dir(number))?;
+        let refund =
+            self.command(async |connected| treasury.money().refund_and_record(connected).await).await?;
+        self.settle_rest(number).await?;
+
+        let mut outcome =
+            EventOutcome { refunded: refund.statement.total.refunded.fen.get(), purses: BTreeMap::new() };
+        for purse in self.purses(number).await? {
+            let sums = purse.sums();
+            let packets = purse.release.credits.iter().map(|credit| credit.packet).collect();
+            let unpaid = sums.owed.get() + sums.sending.get() + sums.lapsed.get();
+            outcome.purses.insert(purse.release.login, ShownPurse { packets, paid: sums.paid.get(), unpaid });
+        }
+        let words = format!("event {number}: {} fen are refunded", outcome.refunded);
+        self.seen(number).outcome = Some(outcome);
+        self.events[number].phase = Phase::Finished;
+        Ok(Some(words))
+    }
+
+    pub(super) async fn delete(&mut self) -> Done {
+        let Some(number) = self.events.iter().position(|event| event.phase == Phase::Finished) else {
+            return Ok(None);
+        };
+        let treasury = self.treasury(self.dir(number))?;
+        let money = treasury.money();
+        let path = folder(number).join("event.archive");
+        let archive = self.command(async |connected| archive::write(money, connected, &path).await).await?;
+        let accept: BTreeSet<String> = self.acceptable().iter().map(ToString::to_string).collect();
+        self.command(async |connected| {
+            CheckedDeletion::new(money, connected, &archive, accept.clone()).await?.send(connected).await
+        })
+        .await?;
+        self.events[number].phase = Phase::Deleted;
+        Ok(Some(format!("event {number}")))
+    }
+}

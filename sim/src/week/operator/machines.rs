@@ -1,0 +1,245 @@
+//! The operator's work on machines: setting the cluster up, changing its nodes, and failing a zone over.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use admin::cluster::nodes::{self, NodeStep, journals};
+use admin::cluster::zone;
+use admin::config::{Cluster, Node};
+use admin::error::Result;
+use admin::event::distribute::BuildDir;
+use admin::http::json_body;
+use admin::security::people::{Person, PersonRequest};
+use data_encoding::HEXLOWER;
+use http::Method;
+use payment::payout::payer::lease::LEASE_FOR;
+use payment::payout::settings::{Backend, Settings};
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use ticket::digest::Digest;
+use ticket::money::Fen;
+use tokio::task::JoinHandle;
+use world::subject::{NodeRole, PersonRole};
+use world::{NodeId, ZoneId};
+
+use super::{AGAIN_AFTER, APPROVER, Done, Operator, Phase, REASON, TREASURER, not_yet, skip_to, token_file};
+use crate::event::{HISTORY_KEY, write_tree};
+use crate::history::week::DailyLimits;
+use crate::host::node::DATA_DIR;
+use crate::host::operator::because;
+use crate::stage;
+use crate::week::outside::{OTHER_WALLET_URL, now};
+use crate::week::steps::Step;
+use crate::week::{Power, spare_node};
+
+/// The cluster's own token.
+const ADMIN: &str = "admin";
+const TOKEN_DAYS: u32 = 90;
+/// Fewer than an event lasts.
+const DEADLINE_DAYS: u32 = 2;
+/// About what one slot gives to all users, and to one.
+const LIMITS: DailyLimits = DailyLimits { total: 2_400, user: 250 };
+const CRASH_WITHIN_MS: u64 = 1_000;
+const OTHER_WALLET_FOR: Duration = Duration::from_secs(2);
+
+impl Operator {
+    /// Writes `cluster.toml` and the secrets, starts the nodes, and appoints the treasurers.
+    pub(super) async fn set_up(&mut self, steps: &[Step]) -> Result<()> {
+        self.configure_payouts(steps);
+        self.cluster.treasurers = 2;
+        self.cluster.admin_token_file = Some(token_file(ADMIN));
+        let token = |person: &str| (token_file(person), person.as_bytes().to_vec());
+        let history_key = HEXLOWER.encode(&self.chance.random::<[u8; 32]>()).into_bytes();
+        let secrets = vec![token(ADMIN), (HISTORY_KEY.into(), history_key)];
+        for site in self.shared.sites.values() {
+            write_tree(&site.disk(), Path::new("/"), &secrets);
+        }
+        write_tree(&self.disk, Path::new("/"), &[ADMIN, TREASURER, APPROVER].map(token).to_vec());
+        self.start(&self.nodes(), &self.cluster);
+        self.await_nodes().await?;
+        // The first of them has to approve the second.
+        for name in [APPROVER, TREASURER] {
+            let token = Digest::of(name.as_bytes());
+            let role = PersonRole::Treasurer;
+            let body = json_body(&PersonRequest {
+                name: name.to_owned(),
+                role,
+                token,
+                days: TOKEN_DAYS,
+                revision: None,
+            })?;
+            let admin = self.connect_as(ADMIN)?;
+            let _: Person = self
+                .command(async |_| admin.call_any(|_| false, Method::PUT, "/v1/people", body.clone()).await)
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn configure_payouts(&mut self, steps: &[Step]) {
+        let mut settings = self.cluster.payout.take().expect("a simulated cluster has a wallet");
+        if steps.contains(&Step::ByFile) {
+            settings = Settings::new(Backend::File);
+            for node in &mut self.cluster.nodes {
+                node.roles.remove(&NodeRole::Payer);
+            }
+        } else if steps.contains(&Step::Limits) {
+            settings.daily_limit_fen = Some(Fen::new(LIMITS.total));
+            settings.user_daily_limit_fen = Some(Fen::new(LIMITS.user));
+            self.outside().history.limits = Some(LIMITS);
+        }
+        self.cluster.payout = Some(Settings { deadline_days: Some(DEADLINE_DAYS), ..settings });
+    }
+
+    pub(super) fn nodes(&self) -> Vec<NodeId> {
+        self.cluster.nodes.iter().map(|node| node.id).collect()
+    }
+
+    fn nodes_in(&self, zone: ZoneId) -> Vec<NodeId> {
+        self.nodes().into_iter().filter(|node| node.zone() == zone).collect()
+    }
+
+    pub(super) fn start(&self, nodes: &[NodeId], cluster: &Cluster) {
+        for node in nodes {
+            self.shared.sites[node].cluster.lock().clone_from(cluster);
+            self.shared.power.send(Power::On(*node)).expect("the driver runs");
+        }
+    }
+
+    pub(super) async fn kill(&self, nodes: &[NodeId]) {
+        for node in nodes {
+            self.shared.power.send(Power::Off(*node)).expect("the driver runs");
+        }
+        tokio::time::sleep(AGAIN_AFTER).await;
+    }
+
+    /// Lets a node crash soon and start again, if a crash is due and no zone is lost.
+    pub(super) fn plan_crash(&mut self) -> Option<JoinHandle<()>> {
+        if self.lost_zone.is_some() || !std::mem::take(&mut self.is_crash_due) {
+            return None;
+        }
+        let node = *self.nodes().choose(&mut self.chance)?;
+        let delay = Duration::from_millis(self.chance.random_range(0..CRASH_WITHIN_MS));
+        let power = self.shared.power.clone();
+        self.shared.state.happened("nodes-crashed");
+        Some(tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            for change in [Power::Off(node), Power::On(node)] {
+                power.send(change).expect("the driver runs");
+                tokio::time::sleep(AGAIN_AFTER).await;
+            }
+        }))
+    }
+
+    /// Waits until every node serves.
+    pub(super) async fn await_nodes(&self) -> Result<()> {
+        let admin = self.connect_as(ADMIN)?;
+        self.command(async |_| {
+            for (node, report) in admin.reports(&self.cluster.nodes).await {
+                let report = report?;
+                if !report.serving {
+                    return not_yet(format!("{node} waits for {}", report.waiting_for.unwrap_or_default()));
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Runs `deploy keys`, and copies the bundles to these nodes.
+    pub(super) fn deploy_keys(&self, dir: &BuildDir, nodes: &[Node]) -> Result<()> {
+        let bundle = Path::new("/bundle");
+        for node in nodes {
+            dir.install_secrets(node.id, &node.roles, bundle, None)?;
+            self.disk.copy_tree(bundle, &self.shared.sites[&node.id].disk(), Path::new(DATA_DIR));
+            self.disk.remove_tree(bundle);
+        }
+        Ok(())
+    }
+
+    /// Returns `cluster.toml` with another URL of the wallet; `None` if there is no wallet.
+    pub(super) fn with_wallet_at(&self, url: &str) -> Option<Cluster> {
+        let mut cluster = self.cluster.clone();
+        url.clone_into(cluster.payout.as_mut()?.url.as_mut()?);
+        Some(cluster)
+    }
+
+    /// Restarts all nodes with another `cluster.toml`.
+    pub(super) async fn restart(&self, cluster: &Cluster) -> Result<()> {
+        self.kill(&self.nodes()).await;
+        skip_to(now().plus(LEASE_FOR)).await;
+        self.start(&self.nodes(), cluster);
+        self.await_nodes().await
+    }
+
+    pub(super) async fn use_other_wallet(&self) -> Done {
+        let Some(wrong) = self.with_wallet_at(OTHER_WALLET_URL) else { return Ok(None) };
+        self.restart(&wrong).await?;
+        tokio::time::sleep(OTHER_WALLET_FOR).await;
+        self.restart(&self.cluster).await?;
+        Ok(Some("payers are back at the right wallet".to_owned()))
+    }
+
+    pub(super) async fn add_node(&mut self) -> Done {
+        let id = spare_node();
+        if self.nodes().contains(&id) {
+            return Ok(None);
+        }
+        let mut node = stage::cluster(&self.knobs, &[id], &self.session_key).nodes.remove(0);
+        node.roles = BTreeSet::from([NodeRole::Access, NodeRole::Opener]);
+        self.shared.sites[&id].lose_disk();
+        for number in self.before(Phase::Deleted) {
+            self.deploy_keys(self.dir(number), std::slice::from_ref(&node))?;
+        }
+        let step = NodeStep::Add(Box::new(nodes::without_paths(&node)));
+        self.command(async |connected| nodes::change(connected, step.clone(), false).await).await?;
+        nodes::await_views(&self.connect_as(TREASURER)?, &self.cluster.nodes, |view| view.node(id).is_some())
+            .await;
+        self.cluster.nodes.push(node);
+        self.start(&[id], &self.cluster);
+        self.push_kept().await?;
+        self.await_nodes().await?;
+        Ok(Some(id.to_string()))
+    }
+
+    pub(super) async fn remove_node(&mut self) -> Done {
+        let id = spare_node();
+        let Ok(leaving) = self.cluster.node(id) else { return Ok(None) };
+        self.command(async |connected| {
+            nodes::change(connected, NodeStep::Remove(id), false).await?;
+            nodes::await_views(connected, std::slice::from_ref(leaving), |view| view.has_left).await;
+            journals::hand_over(connected, leaving, false).await
+        })
+        .await?;
+        self.kill(&[id]).await;
+        self.cluster.nodes.retain(|node| node.id != id);
+        Ok(Some(id.to_string()))
+    }
+
+    pub(super) async fn fail_over(&mut self) -> Done {
+        let lost = self.nodes().choose(&mut self.chance).expect("a cluster has nodes").zone();
+        self.kill(&self.nodes_in(lost)).await;
+        self.lost_zone = Some(lost);
+        self.change_zone(lost, "failover").await
+    }
+
+    pub(super) async fn bring_zone_back(&mut self) -> Done {
+        let Some(lost) = self.lost_zone.take() else { return Ok(None) };
+        self.start(&self.nodes_in(lost), &self.cluster);
+        let done = self.change_zone(lost, "restore").await?;
+        self.await_nodes().await?;
+        Ok(done)
+    }
+
+    /// Repeats a command about a zone until its guards pass, which takes an election or a start.
+    async fn change_zone(&self, zone: ZoneId, verb: &str) -> Done {
+        self.command(async |connected| {
+            zone::request(connected, zone, verb, because(REASON))
+                .await
+                .or_else(|failure| not_yet(failure.message))
+        })
+        .await?;
+        Ok(Some(format!("zone {zone}")))
+    }
+}

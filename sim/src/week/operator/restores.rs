@@ -1,0 +1,140 @@
+//! Disasters and their cures: all disks of the cluster are lost, or finance's directories.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use admin::error::{Context, ErrorKind, Result};
+use admin::event::amend;
+use admin::money::catch_up::{CatchUpOptions, catch_up};
+use bytes::Bytes;
+use node::cluster::snapshot::{self, NewDisk};
+use node::process::storage::Storage;
+use ticket::user::Login;
+use tokio::sync::mpsc;
+use world::disk::Disk;
+
+use super::events::{backup, folder};
+use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
+use crate::env::time;
+use crate::host::node::DATA_DIR;
+use crate::week::outside::now;
+
+#[derive(Clone)]
+pub struct Snapshot {
+    file: Bytes,
+    begun_ms: u64,
+    /// The phase of each event.
+    phases: Vec<Phase>,
+}
+
+async fn receive(mut pieces: mpsc::Receiver<Bytes>) -> Result<Bytes> {
+    let mut file = Vec::new();
+    while let Some(piece) = pieces.recv().await {
+        file.extend_from_slice(&piece);
+    }
+    snapshot::verify(&mut &file[..]).context(ErrorKind::Unverified, "verifying the snapshot")?;
+    Ok(file.into())
+}
+
+impl Operator {
+    pub(super) async fn save(&mut self) -> Done {
+        let begun_ms = time::elapsed_ms();
+        let file = self.command(async |connected| snapshot::save(connected, receive).await).await?;
+        let words = format!("{} bytes", file.len());
+        let phases = self.events.iter().map(|event| event.phase).collect();
+        self.snapshot = Some(Snapshot { file, begun_ms, phases });
+        Ok(Some(words))
+    }
+
+    /// Restores the newest snapshot, if it knows every event.
+    pub(super) async fn restore(&mut self) -> Done {
+        let usable = self.snapshot.clone().filter(|saved| saved.phases.len() == self.events.len());
+        let Some(saved) = usable else { return Ok(None) };
+        self.kill(&self.nodes()).await;
+        self.shared.sites.values().for_each(|site| site.lose_disk());
+        for (number, saved_phase) in saved.phases.iter().enumerate() {
+            // Whatever was refunded or deleted since has to be finished again.
+            let event = &mut self.events[number];
+            event.phase = event.phase.min(Phase::Closed.max(*saved_phase));
+            for told in self.seen(number).told.values_mut() {
+                told.may_be_lost |= told.last_ms > saved.begun_ms && !told.is_known_to_finance;
+            }
+        }
+        skip_to(now().plus(HOUR)).await;
+        self.cluster.id = Some(format!("restored-{}", time::elapsed_ms()));
+        self.fill_disks(&saved.file).await?;
+        for number in self.before(Phase::Deleted) {
+            self.deploy_keys(self.dir(number), &self.cluster.nodes)?;
+        }
+        self.start(&self.nodes(), &self.cluster);
+        self.is_behind = true;
+        self.was_restored = true;
+        self.push_kept().await?;
+        Ok(Some(format!("from the snapshot of {} ms", saved.begun_ms)))
+    }
+
+    async fn fill_disks(&self, file: &[u8]) -> Result<()> {
+        let data_dir = Path::new(DATA_DIR);
+        let mut disks = Vec::new();
+        for node in self.cluster.storage_nodes() {
+            let site = &self.shared.sites[&node.id];
+            let disk = Arc::new(site.disk().mount());
+            disk.create_dir_all(data_dir).context(ErrorKind::Other, "making a data directory")?;
+            disks.push(NewDisk::mark(&self.cluster, node, disk, site.storage().open(data_dir)?)?);
+        }
+        let date = now();
+        for zone in self.cluster.zones() {
+            let restored = snapshot::restore(file, &self.cluster, (&disks, zone), date).await;
+            restored.context(ErrorKind::Other, "restoring the snapshot")?;
+        }
+        for disk in disks {
+            disk.engines.log_writer.stop();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn catch_up(&mut self) -> Done {
+        if !self.is_behind {
+            return Ok(None);
+        }
+        let options = CatchUpOptions { reason: REASON.to_owned(), ..CatchUpOptions::default() };
+        let saved_ms = self.snapshot.as_ref().expect("it was restored").begun_ms;
+        let mut lost = 0;
+        // The active event comes first, because nodes do not serve without its plan.
+        for number in self.before(Phase::Deleted).into_iter().rev() {
+            let treasury = self.treasury(self.dir(number))?;
+            let account =
+                self.command(async |connected| catch_up(connected, &treasury, &options).await).await?;
+            for win in &account.lost {
+                let packet = (Login::Number(win.user), win.packet);
+                self.seen(number).told.entry(packet).and_modify(|told| {
+                    told.may_be_lost |= told.fen == win.fen.get() && told.last_ms > saved_ms
+                });
+            }
+            lost += account.lost.len();
+        }
+        self.is_behind = false;
+        self.await_nodes().await?;
+        for number in self.before(Phase::Finished) {
+            self.resume(number).await?;
+        }
+        Ok(Some(format!("{lost} packets are listed as lost")))
+    }
+
+    pub(super) async fn lose_build(&mut self, number: usize) -> Done {
+        if self.events[number].phase >= Phase::Finished {
+            return Ok(None);
+        }
+        self.disk.remove_tree(&folder(number));
+        let original = folder(number).join("build");
+        self.disk.copy_tree(&backup(number), &self.disk, &original);
+        let original = self.load(&original)?;
+        let out = folder(number).join("recovered");
+        let recovered =
+            self.command(async |connected| amend::recover(connected, &original, &out).await).await?;
+        let editions = &mut self.events[number].editions;
+        let (_, terms) = editions.pop().expect("an event has a plan");
+        *editions = vec![(recovered.build, terms)];
+        Ok(Some(format!("{} files of event {number} came from the nodes", recovered.fetched_files)))
+    }
+}

@@ -1,0 +1,139 @@
+//! The users' apps. They know only the edges, and remember what they were told.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use access_client::wire::{OpenedPacket, Shaken};
+use access_client::{Client, Session};
+use futures_util::future::join_all;
+use rand::RngExt;
+use rand::seq::SliceRandom;
+use ticket::id::UserId;
+use ticket::seal::Sealed;
+use ticket::user::Login;
+use world::UnixMs;
+
+use super::{Done, HOUR, Operator, Phase, skip_to};
+use crate::env::clock::SimClock;
+use crate::env::net::sim_net;
+use crate::env::time;
+use crate::history::week::Told;
+use crate::week::outside::{Trouble, now};
+
+/// Parts of a slot after which users come.
+pub const HALF_PERCENT: u64 = 50;
+pub const ALL_RELEASED_PERCENT: u64 = 92;
+const SHAKES: u32 = 5;
+const SHAKE_EVERY: Duration = Duration::from_millis(200);
+const OPENED_WITHIN: Duration = Duration::from_secs(20);
+/// Maximum number of payees who get into trouble in one step.
+const TROUBLED_MAX: usize = 6;
+
+/// One user's app in one event.
+#[derive(Clone)]
+pub struct App {
+    user: UserId,
+    history: Option<String>,
+    tickets: Vec<Sealed>,
+}
+
+impl Operator {
+    pub(super) fn new_apps(&self) -> Vec<App> {
+        (1..=self.knobs.users)
+            .map(|user| App { user: UserId(user), history: None, tickets: Vec::new() })
+            .collect()
+    }
+
+    fn log_in(&self, app: &App) -> (Client, Session) {
+        let nodes = self.cluster.nodes.iter().filter(|node| Some(node.id.zone()) != self.lost_zone);
+        let edges: Vec<String> = nodes.map(|node| node.edge.clone()).collect();
+        let token =
+            ticket::token::issue(&self.session_key, &self.cluster.name, app.user, now()..now().plus(HOUR));
+        let mut session = Session::new(token);
+        session.history.clone_from(&app.history);
+        (Client::new(sim_net(), Arc::new(SimClock::default()), &edges), session)
+    }
+
+    /// Returns the next time at which this part of a slot is over.
+    pub(super) fn next_visit(&self, percent: u64) -> Option<UnixMs> {
+        let slots = self.dir(self.newest()).manifest.slots.iter();
+        let visits =
+            slots.map(|slot| UnixMs(slot.start_ms.0 + (slot.end_ms.0 - slot.start_ms.0) * percent / 100));
+        visits.filter(|visit| *visit > now()).min()
+    }
+
+    pub(super) async fn win(&mut self, percent: u64) -> Done {
+        let Some(visit) = self.next_visit(percent) else { return Ok(None) };
+        skip_to(visit).await;
+        let number = self.newest();
+        let before = self.seen(number).told.len();
+        self.events[number].apps = self.shake_all(number).await;
+        let won = self.seen(number).told.len() - before;
+        Ok((won > 0).then(|| format!("{won} packets of event {number}")))
+    }
+
+    /// Lets every user shake a few times, and returns their apps afterwards.
+    pub(super) async fn shake_all(&self, number: usize) -> Vec<App> {
+        join_all(self.events[number].apps.iter().map(|app| self.shake(number, app.clone()))).await
+    }
+
+    async fn shake(&self, number: usize, mut app: App) -> App {
+        let (mut client, mut session) = self.log_in(&app);
+        for _ in 0..SHAKES {
+            let shaken = client.shake(&mut session).await;
+            tracing::info!(target: "sim::crowd", user = app.user.0, ?shaken);
+            if let Ok(Shaken::Packet(won)) = shaken {
+                self.open(number, &mut client, &mut session, &won.ticket).await;
+                app.tickets.push(won.ticket);
+            }
+            tokio::time::sleep(SHAKE_EVERY).await;
+        }
+        App { history: session.history, ..app }
+    }
+
+    /// Opens a ticket; returns true if that was acknowledged.
+    async fn open(&self, number: usize, client: &mut Client, session: &mut Session, ticket: &Sealed) -> bool {
+        let opened = client.open(session, ticket, OPENED_WITHIN).await;
+        tracing::info!(target: "sim::crowd", user = session.user.0, ?opened);
+        let Ok(OpenedPacket { packet, amount }) = opened else { return false };
+        let now_ms = time::elapsed_ms();
+        let first = Told {
+            fen: amount.get(),
+            first_ms: now_ms,
+            last_ms: now_ms,
+            is_known_to_finance: false,
+            may_be_lost: false,
+        };
+        let mut seen = self.seen(number);
+        let told = seen.told.entry((Login::Number(session.user), packet)).or_insert(first);
+        assert_eq!(told.fen, amount.get(), "packet {packet} has changed its amount");
+        if told.may_be_lost {
+            told.may_be_lost = false;
+            told.last_ms = now_ms;
+        }
+        true
+    }
+
+    pub(super) async fn reopen(&self) -> Done {
+        let mut opened = 0;
+        for number in self.before(Phase::Finished) {
+            for app in self.events[number].apps.iter().step_by(2) {
+                let (mut client, mut session) = self.log_in(app);
+                for ticket in &app.tickets {
+                    opened += u32::from(self.open(number, &mut client, &mut session, ticket).await);
+                }
+            }
+        }
+        Ok((opened > 0).then(|| format!("{opened} packets")))
+    }
+
+    pub(super) fn trouble(&mut self, trouble: Trouble) -> Done {
+        let mut users: Vec<Login> = (1..=self.knobs.users).map(|user| Login::Number(UserId(user))).collect();
+        users.shuffle(&mut self.chance);
+        users.truncate(self.chance.random_range(1..=TROUBLED_MAX));
+        let mut outside = self.outside();
+        outside.troubles.extend(users.iter().map(|user| (*user, trouble)));
+        outside.history.troubled.extend(&users);
+        Ok(Some(format!("users {}", crate::schedule::list(&users))))
+    }
+}

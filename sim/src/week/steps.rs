@@ -1,0 +1,201 @@
+//! The steps of a week, and the week that a seed draws.
+//!
+//! Invariant: any list of steps is a week. A step that finds nothing to do is skipped, and the seed chooses its
+//! particulars, such as the payees or the zone.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use clap::ValueEnum;
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use crate::knobs::{Purpose, stream};
+
+const EPISODES_PER_WEEK: RangeInclusive<u32> = 5..=9;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Step {
+    /// All week, the back end is `file`.
+    ByFile,
+    /// All week, the wallet has daily limits, in total and for each user.
+    Limits,
+    /// From now on, commands are killed at random moments, and repeated.
+    Interrupt,
+    /// A node loses its power during the next amendment, release, export, import, catch-up or finish.
+    Crash,
+    /// Time passes until a slot has released all packets, and users win them.
+    Win,
+    /// Users win in the middle of a slot.
+    WinHalf,
+    /// Half of the apps open their tickets again.
+    Reopen,
+    /// A day passes.
+    Day,
+    /// Time passes until a day after the next deadline.
+    Overdue,
+    /// The event is closed, and the next one is activated.
+    NextEvent,
+    /// The event is amended.
+    Amend,
+    /// The newest amendment is taken back.
+    Undo,
+    /// A sponsor is stopped, or a stopped one is resumed.
+    StopSponsor,
+    /// `reconcile run --credit`.
+    Credit,
+    /// `reconcile run --release`.
+    Release,
+    /// A first release, with a deadline in an hour.
+    ReleaseShort,
+    /// `reconcile run --follow` runs while users win, and is killed.
+    Follow,
+    /// `payout pause`.
+    Pause,
+    /// `resume` and `payout resume`.
+    Resume,
+    /// `payout extend`, by two days.
+    Extend,
+    /// `payout export`. The bank pays the file, except to payees in trouble.
+    Export,
+    /// `payout import` of the bank's answers.
+    Import,
+    /// A payment comes back.
+    Return,
+    /// The bank pays an order that it had refused.
+    PayLate,
+    /// `payout lapse`.
+    Lapse,
+    /// `payout close`.
+    CloseOrders,
+    /// The wallet answers 500 to some payees' orders.
+    FailPayees,
+    /// The wallet pays some payees, and then answers 500.
+    HidePayments,
+    /// The wallet calls some accounts frozen.
+    BlockPayees,
+    /// The wallet takes only small orders for some payees.
+    CapPayees,
+    /// The wallet holds some payees' orders as waiting, and pays them in the end.
+    HoldOrders,
+    /// All payees' troubles end; `payout retry`.
+    Heal,
+    /// For a while, payers run with the URL of another wallet.
+    OtherWallet,
+    /// The wallet gets a new URL; `payout readdress`.
+    MoveWallet,
+    /// `money snapshot save`.
+    Snapshot,
+    /// All disks are lost; `money snapshot restore`.
+    Restore,
+    /// `money catch-up`, and then as `resume`.
+    CatchUp,
+    /// Finance loses the event's directories; `plan recover` from the original's backup.
+    LoseBuild,
+    /// `node add`.
+    AddNode,
+    /// `node remove`.
+    RemoveNode,
+    /// A zone is killed; `zone failover`.
+    FailOver,
+    /// That zone starts again; `zone restore`.
+    ZoneBack,
+    /// The oldest event is closed, paid and refunded.
+    Finish,
+    /// `event archive` and `event delete` for a finished event.
+    Delete,
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.to_possible_value().expect("every step has a name").get_name())
+    }
+}
+
+/// Writes steps as `--steps` takes them.
+pub fn list(steps: &[Step]) -> String {
+    steps.iter().map(ToString::to_string).collect::<Vec<String>>().join(",")
+}
+
+/// Steps that belong together, with their weights.
+const EPISODES: &[(u32, &[Step])] = {
+    use Step::*;
+    &[
+        (5, &[Win, Release]),
+        (2, &[WinHalf, Release]),
+        (1, &[Win]),
+        (1, &[WinHalf, Credit]),
+        (2, &[Follow]),
+        (1, &[Day]),
+        (2, &[NextEvent, Snapshot, WinHalf, Release]),
+        (4, &[Amend, Win, Release]),
+        (1, &[Amend, Undo]),
+        (1, &[Amend, Snapshot, Undo]),
+        (1, &[StopSponsor]),
+        (1, &[Pause, WinHalf, Release]),
+        (1, &[Resume]),
+        (1, &[Extend]),
+        (1, &[Export]),
+        (1, &[Export, Import, Return, Import]),
+        (1, &[BlockPayees, WinHalf, Release, Export, Import, PayLate]),
+        (1, &[Overdue, CloseOrders, Export]),
+        (1, &[Overdue, Lapse]),
+        (2, &[FailPayees, WinHalf, Release]),
+        (1, &[HidePayments, WinHalf, Release, OtherWallet]),
+        (1, &[CapPayees, Win, Release, CloseOrders]),
+        (1, &[HoldOrders, WinHalf, Release]),
+        (1, &[Heal]),
+        (3, &[Interrupt]),
+        (3, &[Crash]),
+        (1, &[MoveWallet]),
+        (1, &[Snapshot]),
+        (3, &[Restore, CatchUp]),
+        (2, &[Restore, CatchUp, Reopen]),
+        // An operator who does not know that the cluster has to catch up.
+        (1, &[Restore, Resume, Release, Export, Lapse, Win]),
+        (1, &[LoseBuild, Snapshot]),
+        (1, &[AddNode, WinHalf]),
+        (1, &[AddNode, WinHalf, RemoveNode]),
+        (1, &[FailOver, WinHalf, Release, ZoneBack]),
+        (1, &[Finish]),
+        (1, &[NextEvent, Snapshot, Finish, Delete]),
+    ]
+};
+
+const BACK_ENDS: [Option<Step>; 4] = [None, None, Some(Step::Limits), Some(Step::ByFile)];
+
+/// Beginnings of a week. Each has winners, and a snapshot.
+const OPENINGS: &[(u32, &[Step])] = {
+    use Step::*;
+    &[
+        (3, &[Snapshot, WinHalf, Release]),
+        (2, &[WinHalf, Snapshot]),
+        (2, &[WinHalf, Release, Snapshot]),
+        (1, &[WinHalf, ReleaseShort, Snapshot]),
+    ]
+};
+
+pub fn draw(seed: u64) -> Vec<Step> {
+    let chance = &mut stream(seed, Purpose::Week, 0);
+    let mut steps = Vec::from_iter(BACK_ENDS.choose(chance).copied().flatten());
+    for episode in 0..=chance.random_range(EPISODES_PER_WEEK) {
+        let choices = if episode == 0 { OPENINGS } else { EPISODES };
+        let (_, drawn) =
+            choices.choose_weighted(chance, |(weight, _)| *weight).expect("weights are positive");
+        steps.extend_from_slice(drawn);
+    }
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_draw_every_step() {
+        let drawn: Vec<Step> = (0..200).flat_map(draw).collect();
+        for step in Step::value_variants() {
+            assert!(drawn.contains(step), "{step}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Tests fixed weeks. Each must hold every invariant, and each of its steps must have had an effect.
+
+use serde_json::Value;
+
+use super::{PROGRAM, run};
+
+fn play(steps: &str) -> Value {
+    let (out, said) = run(&format!("{PROGRAM} run --steps {steps} -o json"), 0);
+    let summary: Value = serde_json::from_str(&out).expect("JSON");
+    for step in steps.split(',') {
+        let wanted = steps.split(',').filter(|other| *other == step).count() as u64;
+        assert!(summary["faults"][step].as_u64() >= Some(wanted), "{step} did not happen:\n{said}");
+    }
+    assert!(summary["faults"]["approvals"].as_u64() > Some(1), "{said}");
+    summary
+}
+
+#[test]
+fn a_cluster_restored_from_before_an_amendment_pays_every_winner_once() {
+    play("win-half,snapshot,amend,win,win,release,restore,catch-up,reopen,win,release,finish,delete");
+}
+
+#[test]
+fn a_banks_payments_and_returns_survive_a_restore() {
+    play(
+        "by-file,snapshot,block-payees,win,win,release,export,import,pay-late,return,import,restore,catch-up,heal,export",
+    );
+}
+
+#[test]
+fn bad_payees_and_other_wallets_cost_nobody_else_time_or_money() {
+    let summary = play("hide-payments,fail-payees,win,release,other-wallet,move-wallet,extend,follow");
+    let mut verdicts = summary["invariants"].as_array().expect("a list").iter();
+    let delays = verdicts.find(|verdict| verdict["id"] == "I17").expect("a verdict");
+    assert!(delays["checked"].as_u64() > Some(0), "no payee was healthy: {summary}");
+}
+
+#[test]
+fn an_event_outlives_its_directory_a_node_and_a_zone() {
+    play("amend,undo,amend,win,lose-build,add-node,fail-over,win,release,zone-back,remove-node");
+}
+
+#[test]
+fn a_drawn_week_gives_the_same_trace_twice() {
+    run(&format!("{PROGRAM} meta --scenario week"), 0);
+}
+
+#[test]
+fn a_broken_week_tells_its_story() {
+    let (_, said) = run(&format!("{PROGRAM} run --mutant orders-not-replayed"), 11);
+    assert!(said.contains("from the snapshot of"), "{said}");
+    assert!(said.contains("I16: user"), "{said}");
+}
+
+#[test]
+fn an_option_that_a_week_would_ignore_is_refused() {
+    let (_, said) = run(&format!("{PROGRAM} run --scenario week --moves"), 2);
+    assert!(said.contains("--moves does not apply to a week"), "{said}");
+}
