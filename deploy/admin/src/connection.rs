@@ -57,6 +57,9 @@ pub struct Connected {
     query: String,
     /// Nodes that did not answer when last asked; they are asked last.
     silent: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that the cluster has named, and not the caller's file. One operator can add a node with any role,
+    /// so these get no token and do not answer for the cluster.
+    learned: BTreeSet<NodeId>,
 }
 
 impl Connected {
@@ -66,7 +69,48 @@ impl Connected {
 
     /// Connects without a token, as nodes do: a node must not use an operator's rights.
     pub fn without_token(cluster: Cluster, net: Arc<dyn Net>) -> Connected {
-        Connected { cluster, net, token: None, query: String::new(), silent: Mutex::default() }
+        Connected {
+            cluster,
+            net,
+            token: None,
+            query: String::new(),
+            silent: Mutex::default(),
+            learned: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the same caller's client for another list of nodes.
+    pub(crate) fn with_nodes(&self, nodes: Vec<Node>) -> Connected {
+        let is_learned = |node: &&Node| self.learned.contains(&node.id) || !self.cluster.nodes.contains(node);
+        let learned = nodes.iter().filter(is_learned).map(|node| node.id).collect();
+        Connected {
+            cluster: Cluster { nodes, ..self.cluster.clone() },
+            net: Arc::clone(&self.net),
+            token: self.token.clone(),
+            query: self.query.clone(),
+            silent: Mutex::new(self.silent.lock().clone()),
+            learned,
+        }
+    }
+
+    /// Returns true if the caller's `cluster.toml` describes this node.
+    pub fn is_in_file(&self, node: &Node) -> bool {
+        !self.learned.contains(&node.id)
+    }
+
+    /// Refuses with `Conflict` if the caller's `cluster.toml` lacks a node that `is_needed`.
+    pub fn check_file_has(&self, is_needed: impl Fn(&Node) -> bool) -> Result<()> {
+        let missing = self.cluster.nodes.iter().filter(|node| !self.is_in_file(node) && is_needed(node));
+        let missing: Vec<String> = missing.map(|node| node.id.to_string()).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "this cluster.toml is older than {}: get the current file from the directory in which `hongbao node \
+             add` ran",
+            missing.join(", ")
+        );
+        Err(OpError::new(ErrorKind::Conflict, message))
     }
 
     /// Sets the reason that the journal records for this connection's commands.
@@ -141,7 +185,8 @@ impl Connected {
     /// Returns a client of one node, which keeps its connection between calls.
     pub fn client(&self, node: &Node) -> HttpClient {
         let mut client = client_of(Arc::clone(&self.net), node);
-        client.set_bearer(self.token.clone().filter(|_| self.cluster.shows_tokens_to(node)));
+        let is_trusted = self.is_in_file(node) || self.cluster.tls_dir.is_none();
+        client.set_bearer(self.token.clone().filter(|_| is_trusted && self.cluster.shows_tokens_to(node)));
         client
     }
 
@@ -236,7 +281,7 @@ impl Connected {
         body: Bytes,
     ) -> BoxFuture<'a, Result<Bytes>> {
         let nodes = self.cluster.nodes.iter().filter(|node| node.plays(NodeRole::Control));
-        let mut nodes: Vec<&Node> = nodes.collect();
+        let mut nodes: Vec<&Node> = nodes.filter(|node| self.is_in_file(node)).collect();
         let silent = self.silent.lock().clone();
         nodes.sort_by_key(|node| (silent.contains(&node.id), after(node.id), node.id));
         let within = time_for(&body) + work;
@@ -275,6 +320,8 @@ impl Connected {
                         return outcome;
                     }
                     Some(None) => {
+                        let outdated = self.check_file_has(|node| node.plays(NodeRole::Control));
+                        reasons.extend(outdated.err().map(|error| error.message));
                         let cure = "start the nodes that are down, fix the problems below, and try again";
                         let message = format!("no node could answer: {cure}\n{}", reasons.join("\n"));
                         return Err(OpError::new(kind, message));

@@ -31,7 +31,9 @@ impl Live {
     pub fn start(connected: Connected, options: String) -> Live {
         let setting = Setting::of(&connected.cluster, options);
         let shared = Arc::new(Shared::new(connected, setting));
-        Live { _tasks: poll::start(&shared), shared }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(poll::run(Arc::clone(&shared)));
+        Live { shared, _tasks: tasks }
     }
 
     /// Draws the picture from what is known now.

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::cluster::discovery::discover;
 use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -11,6 +12,8 @@ use admin::event::distribute::BuildDir;
 use clap::Args;
 use payment::archive::Archive;
 use ticket::sign::SigningKey;
+use tokio::runtime::Handle;
+use world::blocking::off_the_scheduler;
 use world::disk::{Disk, RealDisk};
 
 use crate::cluster_dir::ClusterDir;
@@ -33,8 +36,17 @@ pub struct Target {
 }
 
 impl Target {
-    /// Returns a client of the cluster, with the caller's certificate and token.
+    /// Returns a client of the nodes that the cluster has now. It blocks while it asks for them, so it needs the
+    /// program's multi-threaded runtime. If no voter answers, the file's nodes remain, and the command reports
+    /// what it cannot reach.
     pub fn connect(&self) -> Result<Connected> {
+        let configured = self.connect_as_configured()?;
+        let current = off_the_scheduler(|| Handle::current().block_on(discover(&configured)));
+        Ok(current.unwrap_or(configured))
+    }
+
+    /// Returns a client of the file's nodes, with the caller's certificate and token.
+    pub fn connect_as_configured(&self) -> Result<Connected> {
         let mut cluster = self.cluster()?;
         if let Some(file) = std::env::var_os(TOKEN_VARIABLE).filter(|file| !file.is_empty()) {
             cluster.admin_token_file = Some(file.into());

@@ -71,6 +71,9 @@ pub struct NodesReport {
     pub nodes: Vec<Node>,
     /// Nodes that were removed and not added again.
     pub removed: BTreeSet<NodeId>,
+    /// Nodes that were removed and added again, perhaps with other addresses.
+    #[serde(default)]
+    pub added_again: BTreeSet<NodeId>,
     /// The [`settings`] by which the node works now.
     pub settings: Digest,
     /// Builds of which its disk has files or journals.

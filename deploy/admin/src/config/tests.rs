@@ -91,11 +91,14 @@ fn tokens_go_to_voters_and_control_nodes_only_where_certificates_name_people() {
 }
 
 #[tokio::test]
-async fn an_access_node_is_shown_no_token() {
+async fn neither_an_access_node_nor_a_node_outside_the_file_is_shown_a_token() {
     use tokio::io::AsyncReadExt;
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "sesame").expect("written");
-    for (role, is_shown) in [(NodeRole::Control, true), (NodeRole::Access, false)] {
+    use NodeRole::{Access, Control};
+    for (role, learned_role, is_shown) in
+        [(Control, Control, true), (Access, Access, false), (Access, Control, false)]
+    {
         let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let mut cluster: Cluster = toml::from_str(&text("tls_dir = \"tls\"")).expect("a cluster");
         cluster.admin_token_file = Some(file.path().to_owned());
@@ -103,6 +106,9 @@ async fn an_access_node_is_shown_no_token() {
         cluster.nodes[0].admin = port.local_addr().expect("an address").to_string();
         let connected =
             crate::connection::Connected::to(cluster, Arc::new(TcpNet), &RealDisk).expect("a token");
+        let mut nodes = connected.cluster.nodes.clone();
+        nodes[0].roles = [learned_role].into();
+        let connected = connected.with_nodes(nodes);
         let mut client = connected.client(&connected.cluster.nodes[0]);
         let asked =
             client.send(http::Method::GET, "/", Default::default(), std::time::Duration::from_secs(9));

@@ -196,7 +196,9 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     let mut installed = Vec::new();
     let mut refused = Vec::new();
     let mut nodes = connected.cluster.nodes.clone();
-    nodes.retain(|known| only.is_none_or(|node| node == known.id));
+    // Only the file says where a node's keys go, and how they are wrapped.
+    connected.check_file_has(|known| only.map_or(!known.only_stores(), |node| node == known.id))?;
+    nodes.retain(|known| connected.is_in_file(known) && only.is_none_or(|node| node == known.id));
     let outcomes = for_each_node(&nodes, "nodes have their keys", |node| {
         build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())
     });

@@ -108,6 +108,7 @@ impl Options {
         format: Format,
     ) -> Result<()> {
         let connected = self.why.give(self.target.connect()?);
+        connected.check_file_has(|node| node.groups.is_some())?;
         let cluster = &connected.cluster;
         let before = moves::placement(&connected).await?;
         check_file_is_current(cluster, &before)?;

@@ -55,7 +55,7 @@ struct Change {
 impl Change {
     fn open(&self) -> Result<(ClusterDir, Connected)> {
         let target = Target { dir: Some(self.dir.clone()), cluster: None };
-        Ok((ClusterDir::load(&self.dir)?, self.why.give(target.connect()?)))
+        Ok((ClusterDir::load(&self.dir)?, self.why.give(target.connect_as_configured()?)))
     }
 
     fn confirm(&self, question: &str, node: NodeId) -> Result<()> {

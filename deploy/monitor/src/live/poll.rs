@@ -3,6 +3,7 @@
 //! ```text
 //!   source               from            every
 //!   report of a node     that node       1 s, or 2 s unless it is a voter
+//!   list of nodes        first voters    5 s
 //!   event and zones      a voter         2 s
 //!   queue                its leaders     2 s for each 8 partitions
 //!   journal              a control node  3 s
@@ -18,8 +19,9 @@ use std::time::Duration;
 use access::records;
 use admin::api::EventReport;
 use admin::clients;
+use admin::cluster::discovery::discover;
 use admin::config::Node;
-use admin::connection::REPORT_WITHIN;
+use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::Result;
 use admin::http::admin_call;
 use bytes::Bytes;
@@ -38,6 +40,7 @@ use super::shared::Shared;
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 const VOTER_EVERY: Duration = Duration::from_secs(1);
 const OTHER_NODE_EVERY: Duration = Duration::from_secs(2);
+const LIST_EVERY: Duration = Duration::from_secs(5);
 const RECORDS_EVERY: Duration = Duration::from_secs(2);
 const QUEUE_EVERY: Duration = Duration::from_secs(2);
 /// Number of partitions that are asked in each [`QUEUE_EVERY`]. Each answer takes a round of its quorum.
@@ -51,7 +54,27 @@ const CLAIMS_PAUSE_FACTOR: u32 = 200;
 const CLAIMS_PAUSE_MIN: Duration = Duration::from_secs(5);
 const CLAIMS_PAUSE_MAX: Duration = Duration::from_secs(300);
 
-pub(super) fn start(shared: &Arc<Shared>) -> JoinSet<()> {
+/// Polls every source, and starts over with new clients whenever nodes come or go. Never returns.
+pub(super) async fn run(mut shared: Arc<Shared>) {
+    loop {
+        let _tasks = start(&shared);
+        let connected = await_other_nodes(&shared.connected).await;
+        shared = Arc::new(shared.with_nodes_of(connected));
+    }
+}
+
+async fn await_other_nodes(known: &Connected) -> Connected {
+    loop {
+        sleep(LIST_EVERY).await;
+        if let Ok(current) = discover(known).await
+            && current.cluster.nodes != known.cluster.nodes
+        {
+            return current;
+        }
+    }
+}
+
+fn start(shared: &Arc<Shared>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for node in &shared.connected.cluster.nodes {
         tasks.spawn(poll_node(Arc::clone(shared), node.clone()));

@@ -90,7 +90,8 @@ async fn outdone(shared: &Shared, candidates: &[Node], asked: NodeId) {
 
 impl Route<HttpClient> {
     pub fn among_control_nodes(shared: &Arc<Shared>) -> Route<HttpClient> {
-        Route::new(shared, |node| node.plays(NodeRole::Control), |connected, node| Ok(connected.client(node)))
+        let is_candidate = |node: &Node| node.plays(NodeRole::Control) && shared.connected.is_in_file(node);
+        Route::new(shared, is_candidate, |connected, node| Ok(connected.client(node)))
     }
 
     pub async fn get<T: DeserializeOwned + 'static>(&mut self, path: String) -> Result<T> {

@@ -27,9 +27,11 @@ const ATTEMPTS_MAX: u32 = 3;
 /// Reports this node's list. It reads the node's disk.
 pub(crate) fn report(admin: &AdminContext) -> NodesReport {
     let cluster = admin.nodes.cluster();
+    let record = admin.nodes.record();
     NodesReport {
         nodes: cluster.nodes.iter().map(without_paths).collect(),
-        removed: admin.nodes.record().gone(),
+        removed: record.gone(),
+        added_again: &record.removed - &record.gone(),
         settings: settings(&cluster),
         builds: admin.store.builds(),
         has_left: admin.nodes.has_left(),
@@ -53,7 +55,10 @@ pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Resu
                 if node.groups.is_some() || node.cache_mb.is_some() {
                     admin.check_moves().await?;
                 }
-                (format!("node {}: added at {}", node.id, node.admin), Vec::new())
+                (
+                    format!("node {}: added at {}", node.id, node.admin),
+                    numbering_warnings(&next.apply(&admin.cluster), node.id),
+                )
             }
             NodeStep::Remove(id) => {
                 placement.check_unused(*id)?;
@@ -71,6 +76,21 @@ pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Resu
     let (outcome, note) = records::update(kv, NODES_KEY, ATTEMPTS_MAX, decide, contended).await?;
     journal::note(note);
     Ok(outcome)
+}
+
+/// Warns if a node without the role access has a lower number than the `added` one. Builds name their nodes 1 to N.
+fn numbering_warnings(cluster: &Cluster, added: NodeId) -> Vec<String> {
+    let issues = |id: NodeId| cluster.node(id).is_ok_and(|node| node.plays(world::subject::NodeRole::Access));
+    let others = cluster.nodes.iter().map(|node| node.id).filter(|id| !issues(*id));
+    let first =
+        others.min_by_key(|id| id.number()).filter(|id| issues(added) && id.number() < added.number());
+    let warning = |other: NodeId| {
+        let usable = other.number() - 1;
+        format!(
+            "{other} is no access node, so keep --nodes-per-zone at {usable}; {added} shares those nodes' files"
+        )
+    };
+    first.map(warning).into_iter().collect()
 }
 
 fn contended() -> OpError {
