@@ -13,11 +13,16 @@
 //! order. Two payers at once send the same ids with the same contents, so the lease only guards the rate.
 
 mod agenda;
+mod allowance;
 mod attempt;
 mod book;
 mod decide;
 mod gate;
+mod inquire;
 pub mod lease;
+mod observe;
+mod pace;
+mod pick;
 mod prepare;
 mod shared;
 mod survey;
@@ -29,6 +34,8 @@ use tokio::sync::mpsc;
 
 use self::shared::Shared;
 pub use self::shared::{Counts, FinanceKeys, PayerParts, PayerStatus, Tuning};
+use super::mandate::Terms;
+use super::provider::{Answer, Transfer};
 
 #[derive(Clone)]
 pub struct Payer(Arc<Shared>);
@@ -42,11 +49,17 @@ impl Payer {
         self.0.status()
     }
 
+    /// Asks what became of an order, also during a pause and after the deadline. It sends nothing. The answer
+    /// is `Paused` if this payer's back end is not the one of the terms.
+    pub async fn ask(&self, terms: &Terms, transfer: &Transfer) -> Answer {
+        inquire::ask(&self.0, terms, transfer).await
+    }
+
     /// Pays until the future is dropped, which is safe at any moment.
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let shared = &*self.0;
-            shared.forget();
+            shared.forget().await;
             let (jobs, waiting) = mpsc::channel(shared.batch_len());
             let (outcomes, ended) = mpsc::channel(shared.batch_len());
             tokio::join!(

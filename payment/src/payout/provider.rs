@@ -3,7 +3,9 @@
 //! Invariants of every back end: it pays an id at most once, and `Paid` and `Refused` are final for that id.
 //!
 //! Invariant of every adapter: an answer that is not verified, is about another order or is not understood is
-//! `Unknown`. So is silence.
+//! `Unknown`, or another answer that only makes the order wait. Silence is `Unknown`.
+
+use std::time::Duration;
 
 use async_trait::async_trait;
 use ticket::money::Fen;
@@ -11,7 +13,7 @@ use ticket::user::Login;
 
 use super::id::OrderId;
 
-/// An order as a back end sees it. Every repeat has the same content.
+/// An order as a back end sees it. Every repeat has the same content, unless treasurers lower its amount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transfer {
     pub id: OrderId,
@@ -36,10 +38,15 @@ pub enum Answer {
     Absent,
     /// It cannot pay this user now, and has no record of the id.
     Blocked(String),
-    /// It pays nobody now: the balance is empty, a daily limit is reached, or it rejects our key or address.
+    /// It pays nobody now: the balance is empty, or it rejects our key or address.
     Paused(String),
-    /// It was called too often.
-    Throttled,
+    /// It takes no more orders today, and has no record of the id.
+    DailyLimit(String),
+    /// It was called too often. With the time that its `Retry-After` asks for.
+    Throttled(Option<Duration>),
+    /// It rejected the request with an error that is unsigned or not understood. A payer treats this as
+    /// `Unknown`, except that the send does not count against the daily limit.
+    Rejected(String),
     /// The order may be paid or not.
     Unknown(String),
 }
@@ -51,4 +58,9 @@ pub trait Provider: Send + Sync + 'static {
 
     /// Asks the back end to pay an order, unless it has seen its id before.
     async fn send(&self, transfer: &Transfer) -> Answer;
+
+    /// Asks the back end to close an order that has waited for its user for too long.
+    async fn cancel(&self, _transfer: &Transfer) -> Answer {
+        Answer::Unconfirmed(None)
+    }
 }

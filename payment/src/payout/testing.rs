@@ -55,7 +55,7 @@ pub fn release(user: u64, fen: &[u64]) -> Release {
 }
 
 pub fn terms(backend: Backend) -> Terms {
-    Terms { build: BUILD, event: "gala".to_owned(), backend, deadline_ms: START.plus(14 * DAY) }
+    Terms { build: BUILD, event: "gala".to_owned(), backend, deadline_ms: START.plus(14 * DAY), rider: None }
 }
 
 /// A clock that follows tokio's, which tests pause.
@@ -79,6 +79,10 @@ pub enum Mood {
     PaysSilently,
     /// It neither pays nor answers.
     Deaf,
+    /// The same, and the caller gives up only after ten seconds.
+    Hangs,
+    /// It stores the order, and does not decide.
+    Holds,
     Refuses,
     /// It stores the order, and waits for the user.
     AsksUser,
@@ -89,6 +93,8 @@ pub enum Mood {
 #[derive(Default)]
 pub struct WalletState {
     pub mood: Mood,
+    /// The payees for whom another mood applies.
+    pub moods: BTreeMap<String, Mood>,
     /// The orders that it holds, each with its answer.
     pub orders: BTreeMap<OrderId, (Transfer, Answer)>,
     /// Every send, with its time.
@@ -101,6 +107,15 @@ pub struct TestWallet(pub Mutex<WalletState>);
 impl TestWallet {
     pub fn set(&self, mood: Mood) {
         self.0.lock().mood = mood;
+    }
+
+    pub fn set_for(&self, users: impl IntoIterator<Item = u64>, mood: &Mood) {
+        self.0.lock().moods.extend(users.into_iter().map(|user| (login(user).to_string(), mood.clone())));
+    }
+
+    fn mood_for(&self, transfer: &Transfer) -> Mood {
+        let state = self.0.lock();
+        state.moods.get(&transfer.payee.to_string()).unwrap_or(&state.mood).clone()
     }
 
     pub fn balance(&self, user: u64) -> u64 {
@@ -125,12 +140,22 @@ impl Provider for TestWallet {
         }
     }
 
+    async fn cancel(&self, transfer: &Transfer) -> Answer {
+        let answer = Answer::Refused("cancelled".to_owned());
+        self.0.lock().orders.insert(transfer.id, (transfer.clone(), answer.clone()));
+        answer
+    }
+
     async fn send(&self, transfer: &Transfer) -> Answer {
+        self.0.lock().sends.push((Instant::now(), transfer.clone()));
+        let mood = self.mood_for(transfer);
+        if matches!(mood, Mood::Hangs) {
+            pass(10).await;
+        }
         let mut state = self.0.lock();
-        state.sends.push((Instant::now(), transfer.clone()));
-        let mood = state.mood.clone();
         let answer = match &mood {
-            Mood::Deaf => return Answer::Unknown("silence".to_owned()),
+            Mood::Holds => Answer::Waiting,
+            Mood::Deaf | Mood::Hangs => return Answer::Unknown("silence".to_owned()),
             Mood::Says(answer) => return answer.clone(),
             Mood::Refuses => Answer::Refused("the account is closed".to_owned()),
             Mood::AsksUser => Answer::Unconfirmed(Some("package".to_owned())),
@@ -167,6 +192,7 @@ impl Till {
         let kv = LocalKv::with(BOOKS, 3);
         let clock = Arc::new(TestClock(Instant::now()));
         let till = Till { kv, wallet: Arc::default(), clock, mandate, limits: Limits::WALLET };
+        till.kv.put(store::UPGRADED_KEY.as_bytes(), b"{}").await.expect("no faults here");
         till.store_mandate().await;
         till
     }
@@ -181,6 +207,24 @@ impl Till {
 
     pub async fn release(&self, user: u64, fen: &[u64]) {
         self.execute(PurseCommand::Release(release(user, fen))).await.expect("released");
+    }
+
+    pub async fn release_each(&self, users: std::ops::Range<u64>, fen: u64) {
+        for user in users {
+            self.release(user, &[fen]).await;
+        }
+    }
+
+    /// Begins the payouts of a build whose id sorts after [`BUILD`], and releases one packet there.
+    pub async fn release_in_next_event(&self, user: u64, fen: u64) {
+        let build = BuildId([0xcd; 16]);
+        let signed = Terms { build, ..self.mandate.terms().clone() }.sign(&finance_key());
+        let mandate = Mandate { signed, ..self.mandate.clone() };
+        self.kv.put(mandate_key(build).as_bytes(), &encode(&mandate)).await.expect("no faults here");
+        let mut credits = release(user, &[fen]).credits;
+        credits[0].packet.build_tag = build.tag();
+        let release = Release::sign(build, login(user), credits, &finance_key());
+        self.execute(PurseCommand::Release(release)).await.expect("released");
     }
 
     pub async fn purse(&self, user: u64) -> Purse {
@@ -202,6 +246,7 @@ impl Till {
             kv: Arc::new(self.kv.through(faults)),
             clock: self.clock.clone(),
             backend: self.mandate.terms().backend,
+            identity: None,
             provider: self.wallet.clone(),
             limits: self.limits,
             keys: Arc::new(|_| Some(finance_key().verifying_key())),

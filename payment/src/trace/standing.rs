@@ -9,6 +9,7 @@ use world::UnixMs;
 
 use crate::payout::id::OrderId;
 use crate::payout::mandate::Mandate;
+use crate::payout::postponement::Postponement;
 use crate::payout::purse::{NoteKind, ORDERS_MAX, Order, OrderState, Purse};
 use crate::payout::settings::{Backend, DAY, Limits, Settings, day_of, next_midnight};
 
@@ -26,7 +27,7 @@ pub enum Standing {
     /// Treasurers pay it by a file.
     ByFile,
     BelowMinimum,
-    /// The user has received as much as the back end allows in a day.
+    /// The back end pays no more today, to this user or to anybody.
     DailyLimit {
         until: UnixMs,
     },
@@ -59,10 +60,22 @@ impl Standing {
             _ if note == Some(NoteKind::Stopped) || has_no_payer => Standing::Held,
             _ if mandate.paused.is_some() => Standing::Paused,
             Some(_) if note == Some(NoteKind::Confirm) => Standing::NeedsConfirmation,
-            Some(_) if note == Some(NoteKind::Blocked) && is_late => Standing::DeadlinePassed,
+            Some(_) if matches!(note, Some(NoteKind::Blocked | NoteKind::Expired)) && is_late => {
+                Standing::DeadlinePassed
+            }
             Some(_) if note == Some(NoteKind::Blocked) => Standing::Blocked,
+            Some(_) if note == Some(NoteKind::Postponed) => match Postponement::end(purse, now) {
+                _ if is_late => Standing::DeadlinePassed,
+                Some(until) => Standing::DailyLimit { until },
+                None if terms.backend.needs_withdrawal() => Standing::NeedsWithdrawal,
+                None => Standing::OnItsWay,
+            },
             Some(_) => Standing::OnItsWay,
             None if sums.owed < settings.limits().minimum => Standing::BelowMinimum,
+            // Only the next export makes another order, so the user can never ask for one.
+            None if is_by_file && next_try(purse).is_some() => {
+                Standing::Refused { again_at: terms.deadline_ms }
+            }
             None if is_by_file => Standing::ByFile,
             None => Standing::before_order(purse, settings, now),
         }
@@ -72,6 +85,9 @@ impl Standing {
     fn before_order(purse: &Purse, settings: &Settings, now: UnixMs) -> Standing {
         if ORDERS_MAX <= purse.orders.len() {
             return Standing::Held;
+        }
+        if let Some(until) = Postponement::end(purse, now) {
+            return Standing::DailyLimit { until };
         }
         if has_reached_daily_limit(purse, &settings.limits(), now) {
             return Standing::DailyLimit { until: next_midnight(now) };

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use payment::payout::command::PurseCommand;
 use payment::payout::id::{OrderId, PurseId};
 use payment::payout::mandate::{self, Mandate};
-use payment::payout::purse::Purse;
+use payment::payout::purse::{NoteKind, Purse};
 use payment::payout::settings::{DAY, Settings};
 use payment::payout::store;
 use payment::trace::progress::Shares;
@@ -45,6 +45,8 @@ const SHOWN_FOR: Duration = DAY.saturating_mul(30);
 const BUILDS_MAX: usize = 100;
 /// Time after which to ask again while a payer, the back end or the user is about to act.
 const SOON: Duration = Duration::from_secs(1);
+/// Time after which to ask again while an order fails.
+const WHILE_FAILING: Duration = Duration::from_secs(5);
 /// Time after which to ask again while other people have to act first.
 const LATER: Duration = Duration::from_secs(60);
 
@@ -86,6 +88,7 @@ impl Purses {
         let mut requests = Vec::new();
         for (mandate, purse) in &mut purses {
             let Some(order) = self.order_to_request(mandate, purse) else { continue };
+            purse.note.take_if(|note| note.kind == NoteKind::Postponed);
             purse.is_requested |= purse.open_order().is_none();
             requests.push(PurseCommand::Request(order));
         }
@@ -120,8 +123,8 @@ impl Purses {
         (!is_reminder || self.reminders.lock().admit(order, self.clock.uptime())).then_some(order)
     }
 
-    /// Returns all mandates. One call at a time renews them, and the known ones serve while that fails: terms
-    /// never change, and payers obey a pause by themselves.
+    /// Returns all mandates. One call at a time renews them, and the known ones serve while that fails: payers
+    /// obey the terms and a pause by themselves.
     async fn mandates(&self) -> Result<Arc<[Mandate]>, PayoutFailure> {
         let asked_at = self.clock.uptime();
         let stale = match &mut *self.known.lock() {
@@ -191,7 +194,7 @@ impl Purses {
         let mut pauses = Vec::new();
         for (mandate, purse) in purses {
             let standing = Standing::of(purse, mandate, &self.settings, now);
-            pauses.extend(refresh_after(standing, now));
+            pauses.extend(refresh_after(purse, standing, now));
             shown.push(user_purse(mandate, purse, standing, now));
         }
         Payout {
@@ -224,12 +227,13 @@ fn user_purse(mandate: &Mandate, purse: &Purse, standing: Standing, now: UnixMs)
 }
 
 /// Returns the time after which a purse may look different; `None` if it rests.
-fn refresh_after(standing: Standing, now: UnixMs) -> Option<Duration> {
+fn refresh_after(purse: &Purse, standing: Standing, now: UnixMs) -> Option<Duration> {
     match standing {
+        Standing::OnItsWay if purse.note_kind() == Some(NoteKind::Failing) => Some(WHILE_FAILING),
         Standing::OnItsWay | Standing::NeedsConfirmation => Some(SOON),
         Standing::Blocked | Standing::Held | Standing::Paused | Standing::ByFile => Some(LATER),
         Standing::DailyLimit { until: at } | Standing::Refused { again_at: at } => {
-            (now < at).then(|| at.since(now).max(SOON))
+            (now < at).then(|| at.since(now).clamp(SOON, DAY))
         }
         Standing::Settled | Standing::NeedsWithdrawal | Standing::BelowMinimum | Standing::DeadlinePassed => {
             None

@@ -11,8 +11,9 @@ use admin::config::{Cluster, Node};
 use admin::error::{ErrorKind, OpError, Result};
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
+use payment::payout::mandate::Terms;
 use payment::payout::payer::{Payer, PayerParts, PayerStatus, Tuning};
-use payment::payout::provider::Provider;
+use payment::payout::provider::{Answer, Provider, Transfer};
 use payment::payout::settings::Settings;
 use providers::Surroundings;
 use world::blocking::off_the_scheduler;
@@ -64,6 +65,15 @@ impl PayerRole {
         }
     }
 
+    /// Asks the back end about an order; see [`Payer::ask`].
+    pub async fn ask(&self, terms: &Terms, transfer: &Transfer) -> Answer {
+        let payer = self.payer.lock().clone();
+        match payer {
+            Ok(payer) => payer.ask(terms, transfer).await,
+            Err(trouble) => Answer::Paused(trouble),
+        }
+    }
+
     /// Pays until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         loop {
@@ -94,6 +104,7 @@ impl PayerRole {
             kv: Arc::clone(&self.parts.kv),
             clock: Arc::clone(&self.parts.clock),
             backend: self.settings.backend,
+            identity: self.settings.identity(),
             provider,
             limits: self.settings.limits(),
             keys: Arc::new(move |build| store.trusted_key(build).ok()),

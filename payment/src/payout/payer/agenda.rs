@@ -1,5 +1,7 @@
 //! The purses of one build that a payer has to look at, and when. Times are the payer's uptime.
 //!
+//! Purses wait in lanes, so that a new winner never queues behind orders that have already had a try.
+//!
 //! Invariants: a purse is handed out once until it is given back. News that arrives meanwhile is not lost.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +11,43 @@ use ticket::money::Fen;
 
 use crate::payout::id::PurseId;
 
+/// A queue of purses with the same kind of history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// The purse has changed, or waits for a date.
+    #[default]
+    News,
+    /// Its order has not failed, and waits for the end of a halt.
+    Untried,
+    /// The back end holds its order, and has not decided.
+    Undecided,
+    /// Its order has failed a few times, which may be chance.
+    Failed,
+    /// Its order keeps failing.
+    Stuck,
+}
+
+impl Lane {
+    pub const FIRST_TRIES: [Lane; 2] = [Lane::News, Lane::Untried];
+    pub const REPEATS: [Lane; 3] = [Lane::Undecided, Lane::Failed, Lane::Stuck];
+    pub const FAILURES: [Lane; 2] = [Lane::Failed, Lane::Stuck];
+
+    pub fn has_failed(self) -> bool {
+        Lane::FAILURES.contains(&self)
+    }
+}
+
+/// The end of a lane from which purses are taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Oldest,
+    Newest,
+}
+
 /// Facts about a purse that spare a payer calls. Losing them costs only time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Memory {
+    pub lane: Lane,
     /// Attempts at the open order that brought no final answer.
     pub attempts: u32,
     /// Number of orders, from the first on, whose final answers this payer has heard from the back end.
@@ -21,46 +57,91 @@ pub(super) struct Memory {
     /// The number of the order that was last counted against a daily limit, and that day. Another payer may
     /// have made the next order since.
     pub counted_on: Option<(u16, u64)>,
+    /// Time of the purse's last news, such as a withdrawal.
+    pub woken_at: Duration,
+    /// Time before which the back end wants no call about this purse.
+    pub not_before: Duration,
+    /// True once the back end has said that no cluster paid this purse before a restore.
+    pub is_vetted: bool,
+}
+
+impl Memory {
+    /// Returns what stays true once the open order is concluded.
+    pub fn for_next_order(self) -> Memory {
+        Memory { lane: Lane::News, attempts: 0, counted_on: None, ..self }
+    }
+
+    fn woken(self, now: Duration) -> Memory {
+        Memory { lane: Lane::News, attempts: 0, woken_at: now, ..self }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Entry {
     Waiting { until: Duration, memory: Memory },
-    HandedOut { has_news: bool },
+    HandedOut { from: Lane, has_news: bool },
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    waiting: BTreeSet<(Duration, PurseId)>,
+    handed_out: usize,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     entries: BTreeMap<PurseId, Entry>,
-    waiting: BTreeSet<(Duration, PurseId)>,
+    lanes: BTreeMap<Lane, Queue>,
 }
 
 impl Agenda {
+    fn queue(&mut self, lane: Lane) -> &mut Queue {
+        self.lanes.entry(lane).or_default()
+    }
+
     /// Notes that a purse has new work.
     pub fn wake(&mut self, id: PurseId, now: Duration) {
         match self.entries.get_mut(&id) {
-            Some(Entry::HandedOut { has_news }) => *has_news = true,
+            Some(Entry::HandedOut { has_news, .. }) => *has_news = true,
             Some(&mut Entry::Waiting { until, memory }) => {
-                self.waiting.remove(&(until, id));
-                self.schedule(id, until.min(now), Memory { attempts: 0, ..memory });
+                self.queue(memory.lane).waiting.remove(&(until, id));
+                self.schedule(id, until.min(now), memory.woken(now));
             }
-            None => self.schedule(id, now, Memory::default()),
+            None => self.schedule(id, now, Memory::default().woken(now)),
+        }
+    }
+
+    /// Shortens every pause by the time that the date has leapt ahead.
+    pub fn hasten(&mut self, leap: Duration) {
+        let waiting: Vec<(Duration, PurseId)> =
+            self.lanes.values_mut().flat_map(|queue| std::mem::take(&mut queue.waiting)).collect();
+        for (until, id) in waiting {
+            if let Some(&Entry::Waiting { memory, .. }) = self.entries.get(&id) {
+                self.schedule(id, until.saturating_sub(leap), memory);
+            }
         }
     }
 
     fn schedule(&mut self, id: PurseId, until: Duration, memory: Memory) {
+        let until = until.max(memory.not_before);
         self.entries.insert(id, Entry::Waiting { until, memory });
-        self.waiting.insert((until, id));
+        self.queue(memory.lane).waiting.insert((until, id));
     }
 
-    /// Hands out up to `count` purses whose time has come, the longest due first.
-    pub fn take(&mut self, now: Duration, count: usize) -> Vec<(PurseId, Memory)> {
+    /// Hands out up to `count` purses of a lane whose time has come.
+    pub fn take(&mut self, lane: Lane, end: End, now: Duration, count: usize) -> Vec<(PurseId, Memory)> {
+        let queue = self.lanes.entry(lane).or_default();
+        let waiting = queue.waiting.iter().copied();
+        let due: Vec<(Duration, PurseId)> = match end {
+            End::Oldest => waiting.take_while(|(until, _)| *until <= now).take(count).collect(),
+            End::Newest => waiting.rev().skip_while(|(until, _)| *until > now).take(count).collect(),
+        };
+        queue.handed_out += due.len();
         let mut taken = Vec::new();
-        while taken.len() < count && self.waiting.first().is_some_and(|(until, _)| *until <= now) {
-            let (_, id) = self.waiting.pop_first().expect("it has a first");
-            if let Some(Entry::Waiting { memory, .. }) =
-                self.entries.insert(id, Entry::HandedOut { has_news: false })
-            {
+        for (until, id) in due {
+            queue.waiting.remove(&(until, id));
+            let before = self.entries.insert(id, Entry::HandedOut { from: lane, has_news: false });
+            if let Some(Entry::Waiting { memory, .. }) = before {
                 taken.push((id, memory));
             }
         }
@@ -69,20 +150,34 @@ impl Agenda {
 
     /// Takes a purse back, to be looked at again after `pause`, or only after news.
     pub fn give_back(&mut self, id: PurseId, memory: Memory, now: Duration, pause: Option<Duration>) {
-        let has_news = matches!(self.entries.remove(&id), Some(Entry::HandedOut { has_news: true }));
-        if let Some(pause) = has_news.then_some(Duration::ZERO).or(pause) {
+        if let Some(Entry::HandedOut { from, has_news }) = self.entries.remove(&id) {
+            self.queue(from).handed_out -= 1;
+            if has_news {
+                return self.schedule(id, now, memory.woken(now));
+            }
+        }
+        if let Some(pause) = pause {
             self.schedule(id, now.saturating_add(pause), memory);
         }
     }
 
-    /// Counts the purses whose time has come, up to `limit`.
-    pub fn due(&self, now: Duration, limit: usize) -> usize {
-        self.waiting.iter().take(limit).take_while(|(until, _)| *until <= now).count()
+    /// Counts the purses of these lanes whose time has come, up to `limit`.
+    pub fn due(&self, lanes: &[Lane], now: Duration, limit: usize) -> usize {
+        let queues = lanes.iter().filter_map(|lane| self.lanes.get(lane));
+        let due = queues.flat_map(|queue| queue.waiting.iter().take_while(move |(until, _)| *until <= now));
+        due.take(limit).count()
     }
 
-    /// Returns true if a purse is due or handed out.
-    pub fn is_busy(&self, now: Duration) -> bool {
-        self.waiting.len() < self.entries.len() || 0 < self.due(now, 1)
+    pub fn has_due(&self, lanes: &[Lane], now: Duration) -> bool {
+        self.due(lanes, now, 1) > 0
+    }
+
+    pub fn handed_out(&self, lane: Lane) -> usize {
+        self.lanes.get(&lane).map_or(0, |queue| queue.handed_out)
+    }
+
+    pub fn has_handed_out(&self) -> bool {
+        self.lanes.values().any(|queue| queue.handed_out > 0)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -102,26 +197,41 @@ mod tests {
         PurseId::of(BuildId([1; 16]), &UserId(user).into())
     }
 
+    fn news(agenda: &mut Agenda, now: Duration) -> Vec<(PurseId, Memory)> {
+        agenda.take(Lane::News, End::Oldest, now, 9)
+    }
+
     #[test]
     fn news_about_a_purse_that_is_handed_out_brings_it_back_once_it_is_returned() {
         let mut agenda = Agenda::default();
         agenda.wake(purse(1), SECOND);
-        assert_eq!(agenda.take(SECOND, 9).len(), 1);
+        assert_eq!(news(&mut agenda, SECOND).len(), 1);
         agenda.wake(purse(1), SECOND);
-        assert_eq!(agenda.take(SECOND, 9), []);
+        assert_eq!(news(&mut agenda, SECOND), []);
         agenda.give_back(purse(1), Memory::default(), SECOND, None);
-        assert_eq!(agenda.take(SECOND, 9).len(), 1);
+        assert_eq!(news(&mut agenda, SECOND).len(), 1);
         agenda.give_back(purse(1), Memory::default(), SECOND, None);
         assert!(agenda.is_empty());
+        assert!(!agenda.has_handed_out());
     }
 
     #[test]
     fn news_ends_a_pause_and_keeps_what_the_back_end_has_confirmed() {
         let mut agenda = Agenda::default();
-        let memory = Memory { attempts: 5, final_orders: 2, ..Memory::default() };
+        let memory = Memory { lane: Lane::Stuck, attempts: 5, final_orders: 2, ..Memory::default() };
         agenda.give_back(purse(1), memory, SECOND, Some(60 * SECOND));
-        assert!(!agenda.is_busy(2 * SECOND));
+        assert!(!agenda.has_due(&Lane::REPEATS, 2 * SECOND));
         agenda.wake(purse(1), 2 * SECOND);
-        assert_eq!(agenda.take(2 * SECOND, 9), [(purse(1), Memory { attempts: 0, ..memory })]);
+        let kept = Memory { final_orders: 2, woken_at: 2 * SECOND, ..Memory::default() };
+        assert_eq!(news(&mut agenda, 2 * SECOND), [(purse(1), kept)]);
+    }
+
+    #[test]
+    fn a_leap_of_the_date_counts_towards_a_pause() {
+        let mut agenda = Agenda::default();
+        agenda.give_back(purse(1), Memory::default(), SECOND, Some(600 * SECOND));
+        agenda.hasten(500 * SECOND);
+        assert_eq!(news(&mut agenda, 100 * SECOND), []);
+        assert_eq!(news(&mut agenda, 101 * SECOND).len(), 1);
     }
 }

@@ -4,8 +4,8 @@
 //!   outcome                   the books get    next look
 //!   paid, refused             the conclusion   at once, for what is still owed
 //!   waiting, unconfirmed      a note           after 1 s, doubling up to `poll_max`
-//!   unknown, throttled        nothing          after 1 s, doubling up to `retry_max`
-//!   paused                    nothing          as a probe
+//!   any failure               its words        after 1 s, doubling up to `retry_max`; `poll_max` if it lasts
+//!   at a daily limit          a postponement   after `poll_max`, or at midnight
 //!   blocked, stopped          a note           after `after_refusal`, or after a request
 //! ```
 //! Invariant: only `Paid` and `Refused` conclude an order. After any other outcome it keeps its id.
@@ -16,14 +16,26 @@ use kvsvr::api::KvError;
 use tokio::sync::mpsc;
 use world::mutant::{Mutant, armed};
 
-use super::agenda::Memory;
+use super::agenda::Lane;
+use super::allowance;
 use super::attempt::{Job, Outcome};
+use super::gate::Blamed;
+use super::observe::{fails_alone, observe};
 use super::shared::Shared;
 use crate::payout::command::{Conclusion, PurseCommand};
+use crate::payout::postponement::Postponement;
 use crate::payout::provider::Answer;
 use crate::payout::purse::{Note, NoteKind};
+use crate::payout::settings::next_midnight;
 use crate::payout::store;
 
+/// Maximum time between two reviews of the failures.
+const REVIEW_EVERY: Duration = Duration::from_millis(500);
+/// Attempts after which a failing order yields to those that have failed less.
+const ATTEMPTS_UNTIL_STUCK: u32 = 3;
+/// Attempts after which an order that fails alone is repeated only after `poll_max`.
+const ATTEMPTS_UNTIL_RARE: u32 = 16;
+pub(super) const WITHDRAW_AGAIN: &str = "the withdrawal could not be served while the user waited";
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after the payer was not allowed to call, or the books did not answer.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
@@ -38,17 +50,24 @@ struct Booking {
 
 pub(super) async fn run(shared: &Shared, mut outcomes: mpsc::Receiver<(Job, Outcome)>) {
     let mut ended = Vec::new();
-    while 0 < outcomes.recv_many(&mut ended, shared.batch_len()).await {
+    loop {
+        let received = tokio::time::timeout(REVIEW_EVERY, outcomes.recv_many(&mut ended, shared.batch_len()));
+        if received.await == Ok(0) {
+            return;
+        }
         let mut writing = Vec::new();
         for (mut job, outcome) in ended.drain(..) {
-            observe(shared, &job, &outcome);
+            settle_share(shared, &mut job, &outcome).await;
+            let outcome = observe(shared, &mut job, outcome);
             let Booking { command, pause } = judge(shared, &mut job, outcome);
             match command {
                 Some(command) => writing.push((job, command, pause)),
                 None => give_back(shared, &job, pause),
             }
         }
+        let blamed = shared.state.lock().gate.review(shared.uptime());
         write(shared, writing).await;
+        excuse(shared, blamed).await;
         shared.news.notify_one();
     }
 }
@@ -57,73 +76,140 @@ fn give_back(shared: &Shared, job: &Job, pause: Duration) {
     shared.give_back(job.build(), job.transfer.id.purse, job.memory, Some(pause));
 }
 
-/// Counts an outcome, and lets it steer the payer's gate and pace.
-fn observe(shared: &Shared, job: &Job, outcome: &Outcome) {
-    let now = shared.uptime();
-    let state = &mut *shared.state.lock();
-    let was_halted = state.gate.trouble().is_some();
-    let counts = &mut state.counts;
-    let (count, works) = match outcome {
-        Outcome::Deferred | Outcome::Answered(Answer::Absent) => return,
-        Outcome::Stopped(_) => (&mut counts.stopped, true),
-        Outcome::Answered(Answer::Paid(amount)) => {
-            counts.paid_fen = counts.paid_fen.saturating_add(amount.get());
-            (&mut counts.paid, true)
+/// Leaves an order counted against the daily limit only if the back end may pay it.
+async fn settle_share(shared: &Shared, job: &mut Job, outcome: &Outcome) {
+    let number = job.transfer.id.number;
+    let may_be_paid = matches!(
+        outcome,
+        Outcome::Answered(Answer::Paid(_) | Answer::Waiting | Answer::Unconfirmed(_) | Answer::Unknown(_))
+    );
+    match job.share.take() {
+        Some(share) if job.was_sent && (may_be_paid || armed(Mutant::RejectedSendsCount)) => {
+            job.memory.counted_on = Some((number, share.day));
+            shared.allowance.lock().await.spend(share);
+            return;
         }
-        Outcome::Answered(Answer::Refused(_)) => (&mut counts.refused, true),
-        Outcome::Answered(Answer::Waiting | Answer::Unconfirmed(_)) => (&mut counts.waiting, true),
-        Outcome::Answered(Answer::Blocked(_)) => (&mut counts.blocked, true),
-        Outcome::Answered(Answer::Throttled) => {
-            state.asks.slow_down(now);
-            state.sends.slow_down(now);
-            (&mut counts.throttled, false)
-        }
-        Outcome::Answered(Answer::Paused(reason)) => {
-            state.gate.halt(Note::new(NoteKind::Blocked, reason).text, now);
-            (&mut counts.paused, false)
-        }
-        Outcome::Answered(Answer::Unknown(reason)) => {
-            tracing::debug!(order = %job.transfer.id, reason, "the outcome of an order is unknown");
-            state.gate.doubt(&Note::new(NoteKind::Blocked, reason).text, now);
-            (&mut counts.unknown, false)
-        }
-    };
-    *count += 1;
-    // Orders that were under way when the payer halted say nothing about the time since.
-    if works && (job.is_probe || !was_halted) {
-        state.gate.open();
+        unused => allowance::give_back(shared, unused).await,
     }
-    match state.gate.trouble() {
-        Some(reason) if !was_halted => tracing::warn!(reason, "payouts are halted, and go on by themselves"),
-        None if was_halted => tracing::info!("payouts go on"),
-        _ => {}
+    if matches!(outcome, Outcome::Answered(Answer::Refused(_)))
+        && let Some((_, day)) = job.memory.counted_on.take_if(|(counted, _)| *counted == number)
+    {
+        shared.allowance.lock().await.refund(day, job.transfer.amount.get());
+    }
+}
+
+/// Replaces the notes that blame users for a wrong set-up, and ends the long pauses of their orders.
+async fn excuse(shared: &Shared, blamed: Vec<Blamed>) {
+    let mut commands = Vec::new();
+    for Blamed { order, words, .. } in &blamed {
+        let note = Some(Note::new(NoteKind::Failing, words));
+        commands.push(PurseCommand::Note { purse: order.purse, orders: order.number + 1, note });
+    }
+    // If this fails, each order's next attempt writes the note.
+    store::execute(&*shared.parts.kv, &commands).await;
+    let mut state = shared.state.lock();
+    for Blamed { build, order, .. } in blamed {
+        if let Some(build) = state.builds.get_mut(&build) {
+            build.agenda.wake(order.purse, shared.uptime());
+        }
     }
 }
 
 fn judge(shared: &Shared, job: &mut Job, outcome: Outcome) -> Booking {
+    match outcome {
+        Outcome::Answered(answer) => judge_answer(shared, job, answer),
+        Outcome::Deferred => Booking { command: None, pause: SHORT_PAUSE },
+        Outcome::Halted => {
+            if !job.memory.lane.has_failed() {
+                job.memory.lane = Lane::Untried;
+            }
+            Booking { command: None, pause: SHORT_PAUSE }
+        }
+        Outcome::Vetted => {
+            job.memory = job.memory.for_next_order();
+            job.memory.is_vetted = true;
+            Booking { command: None, pause: Duration::ZERO }
+        }
+        Outcome::Postponed(postponement) => postpone(shared, job, &postponement),
+        Outcome::Unawaited => end_withdrawal(shared, job),
+        Outcome::Late(absence) => block(shared, job, absence),
+        Outcome::Stopped(reason) => stop(shared, job, &reason),
+    }
+}
+
+fn judge_answer(shared: &Shared, job: &mut Job, answer: Answer) -> Booking {
     let tuning = shared.parts.tuning;
-    let answer = match outcome {
-        Outcome::Deferred => return Booking { command: None, pause: SHORT_PAUSE },
-        Outcome::Stopped(reason) => return stop(shared, job, &reason),
-        Outcome::Answered(answer) => answer,
-    };
     match answer {
         Answer::Paid(amount) => conclude(shared, job, Conclusion::Paid(amount)),
         Answer::Refused(reason) => conclude(shared, job, Conclusion::Refused(reason)),
-        Answer::Waiting => Booking { command: note(job, None), pause: back_off(job, tuning.poll_max) },
-        Answer::Unconfirmed(prompt) => {
-            let command = prompt.and_then(|prompt| note(job, Some(Note::new(NoteKind::Confirm, &prompt))));
-            Booking { command, pause: back_off(job, tuning.poll_max) }
+        Answer::Waiting => poll(shared, job, Note::new(NoteKind::Waiting, "")),
+        Answer::Unconfirmed(Some(prompt)) => poll(shared, job, Note::new(NoteKind::Confirm, &prompt)),
+        Answer::Unconfirmed(None) => {
+            let held = held_note(job, "");
+            poll(shared, job, held)
         }
-        Answer::Blocked(reason) => {
-            let command = note(job, Some(Note::new(NoteKind::Blocked, &reason)));
-            Booking { command, pause: tuning.after_refusal }
+        Answer::Blocked(words) if !job.is_held => block(shared, job, Note::new(NoteKind::Blocked, &words)),
+        Answer::DailyLimit(reason) if shared.parts.backend.needs_withdrawal() && !job.is_held => {
+            postpone(shared, job, &Postponement { until: next_midnight(shared.parts.clock.now()), reason })
         }
-        Answer::Paused(_) => Booking { command: None, pause: SHORT_PAUSE },
-        Answer::Absent | Answer::Throttled | Answer::Unknown(_) => {
-            Booking { command: None, pause: back_off(job, tuning.retry_max) }
+        Answer::Paused(words) | Answer::DailyLimit(words) => fail(job, &words, tuning.retry_max),
+        Answer::Throttled(_) => fail(job, "the back end gets too many calls", tuning.retry_max),
+        Answer::Absent => fail(job, "the back end has lost the order", tuning.retry_max),
+        Answer::Unknown(words) | Answer::Rejected(words) | Answer::Blocked(words) => {
+            let is_rare =
+                job.memory.attempts >= ATTEMPTS_UNTIL_RARE && fails_alone(&shared.state.lock(), job);
+            fail(job, &words, if is_rare { tuning.poll_max } else { tuning.retry_max })
         }
     }
+}
+
+/// Returns the note of an order that the back end holds. It keeps what the app needs to ask the user.
+fn held_note(job: &Job, words: &str) -> Note {
+    let prompt = job.purse.note.clone().filter(|note| note.kind == NoteKind::Confirm);
+    prompt.unwrap_or_else(|| Note::new(NoteKind::Waiting, words))
+}
+
+fn poll(shared: &Shared, job: &mut Job, held: Note) -> Booking {
+    job.memory.lane = Lane::Undecided;
+    Booking { command: note(job, held), pause: back_off(job, shared.parts.tuning.poll_max) }
+}
+
+fn fail(job: &mut Job, words: &str, pause_max: Duration) -> Booking {
+    job.memory.lane = if job.memory.attempts < ATTEMPTS_UNTIL_STUCK { Lane::Failed } else { Lane::Stuck };
+    // A failed question changes nothing at the back end, so what is known about the order stays true.
+    let is_known = !job.was_sent && job.purse.note_kind().is_some_and(|kind| kind != NoteKind::Failing);
+    let command = if job.is_held {
+        note(job, held_note(job, words))
+    } else {
+        note(job, Note::new(NoteKind::Failing, words)).filter(|_| !is_known)
+    };
+    Booking { command, pause: back_off(job, pause_max) }
+}
+
+fn block(shared: &Shared, job: &mut Job, reason: Note) -> Booking {
+    job.memory.lane = Lane::Stuck;
+    Booking { command: note(job, reason), pause: shared.parts.tuning.after_refusal }
+}
+
+fn postpone(shared: &Shared, job: &mut Job, postponement: &Postponement) -> Booking {
+    job.memory.lane = job.memory.lane.max(Lane::Undecided);
+    let pause = postponement.until.since(shared.parts.clock.now()).min(shared.parts.tuning.poll_max);
+    Booking { command: note(job, postponement.to_note()), pause }
+}
+
+/// Leaves an absent order unsent until its user withdraws again.
+fn end_withdrawal(shared: &Shared, job: &mut Job) -> Booking {
+    job.memory.lane = Lane::Stuck;
+    let pause = shared.parts.tuning.after_refusal;
+    let reason = match &job.purse.note {
+        // These already offer a withdrawal.
+        Some(Note { kind: NoteKind::Blocked | NoteKind::Postponed, .. }) => {
+            return Booking { command: None, pause };
+        }
+        Some(Note { kind: NoteKind::Failing, text }) => format!("{WITHDRAW_AGAIN}: {text}"),
+        _ => WITHDRAW_AGAIN.to_owned(),
+    };
+    Booking { command: note(job, Postponement { until: shared.parts.clock.now(), reason }.to_note()), pause }
 }
 
 fn conclude(shared: &Shared, job: &mut Job, conclusion: Conclusion) -> Booking {
@@ -137,7 +223,7 @@ fn conclude(shared: &Shared, job: &mut Job, conclusion: Conclusion) -> Booking {
         tracing::warn!(order = %id, %ordered, %paid, "the back end has paid another amount than the books ordered");
     }
     let memory = &mut job.memory;
-    *memory = Memory { attempts: 0, counted_on: None, ..*memory };
+    *memory = memory.for_next_order();
     if memory.final_orders == id.number
         && let Some(sum) = memory.paid.checked_add(paid)
     {
@@ -150,12 +236,13 @@ fn conclude(shared: &Shared, job: &mut Job, conclusion: Conclusion) -> Booking {
 
 fn stop(shared: &Shared, job: &Job, reason: &str) -> Booking {
     tracing::error!(order = %job.transfer.id, "the payer stopped paying a user: {reason}");
-    let command = note(job, Some(Note::new(NoteKind::Stopped, reason)));
+    let command = note(job, Note::new(NoteKind::Stopped, reason));
     Booking { command, pause: shared.parts.tuning.after_refusal }
 }
 
 /// Returns the command that gives the job's purse this note, unless it has it.
-fn note(job: &Job, note: Option<Note>) -> Option<PurseCommand> {
+fn note(job: &Job, note: Note) -> Option<PurseCommand> {
+    let note = Some(note);
     let purse = job.transfer.id.purse;
     (job.purse.note != note).then_some(PurseCommand::Note { purse, orders: job.purse.next_number(), note })
 }
@@ -180,11 +267,11 @@ async fn write(shared: &Shared, writing: Vec<(Job, PurseCommand, Duration)>) {
         store::execute(kv, &writing.iter().map(|(job, ..)| order(job)).collect::<Vec<_>>()).await;
     }
     let commands: Vec<PurseCommand> = writing.iter().map(|(_, command, _)| command.clone()).collect();
-    for ((job, _, pause), answer) in writing.into_iter().zip(store::execute(kv, &commands).await) {
+    for ((job, command, pause), answer) in writing.into_iter().zip(store::execute(kv, &commands).await) {
         match answer {
             Ok(_) => give_back(shared, &job, pause),
             // The back end has paid more than the purse holds, as it may have before a restore.
-            Err(KvError::Refused(reason)) => {
+            Err(KvError::Refused(reason)) if matches!(command, PurseCommand::Conclude { .. }) => {
                 shared.state.lock().counts.stopped += 1;
                 let Booking { command, pause } = stop(shared, &job, &reason);
                 // The note only explains, so its outcome does not matter.

@@ -7,9 +7,11 @@ use std::time::Duration;
 use ticket::money::Fen;
 use world::UnixMs;
 
+use crate::payout::file::close::{absence, requests_end};
 use crate::payout::mandate::Terms;
+use crate::payout::postponement::Postponement;
 use crate::payout::purse::{ORDERS_MAX, Order, OrderState, Purse};
-use crate::payout::settings::{Limits, day_of, next_midnight, without_unpayable_rest};
+use crate::payout::settings::{Limits, day_of, without_unpayable_rest};
 
 /// Refusals in a row after which a new order needs a request.
 const REFUSALS_MAX: usize = 3;
@@ -19,6 +21,8 @@ pub(super) enum Step {
     /// Nothing, until a release or a request changes the purse.
     Rest,
     WaitUntil(UnixMs),
+    /// Nothing until midnight, because the user has reached the limit for one day.
+    UserLimit,
     /// Make the next order, for this amount.
     Order(Fen),
     /// Follow the open order.
@@ -32,25 +36,31 @@ pub(super) struct Policy<'a> {
     pub after_refusal: Duration,
 }
 
-pub(super) fn next_step(purse: &Purse, policy: &Policy<'_>, now: UnixMs) -> Step {
+/// Returns the next step. `elsewhere` is the fen that count for the user today in other events.
+pub(super) fn next_step(purse: &Purse, elsewhere: u64, policy: &Policy<'_>, now: UnixMs) -> Step {
     if let Some((_, order)) = purse.open_order() {
-        return if order.by_file { Step::Rest } else { Step::Pursue };
+        let is_done = order.by_file || is_finally_absent(purse, order, policy.terms, now);
+        return if is_done { Step::Rest } else { Step::Pursue };
     }
     let owed = purse.sums().owed;
     if policy.terms.deadline_ms <= now || owed < policy.limits.minimum || ORDERS_MAX <= purse.orders.len() {
         return Step::Rest;
     }
+    // A postponement took the place of a request. A withdrawal ends with it, but the limit may lift earlier.
+    let is_postponed = Postponement::of(purse)
+        .is_some_and(|postponement| now < postponement.until || !policy.terms.backend.needs_withdrawal());
     if !purse.is_requested
+        && !is_postponed
         && let Some(step) = unrequested(purse, policy, now)
     {
         return step;
     }
     let Limits { minimum, maximum, daily, user_daily, .. } = *policy.limits;
-    let room_today =
-        user_daily.map(|limit| Fen::new(limit.get().saturating_sub(paid_on(purse, day_of(now)))));
+    let used = counted_on(purse, day_of(now)).saturating_add(elsewhere);
+    let room_today = user_daily.map(|limit| Fen::new(limit.get().saturating_sub(used)));
     let largest = [maximum, daily, room_today].into_iter().flatten().fold(owed, Fen::min);
     if largest < minimum {
-        return Step::WaitUntil(next_midnight(now));
+        return Step::UserLimit;
     }
     Step::Order(without_unpayable_rest(largest, owed, minimum))
 }
@@ -66,10 +76,26 @@ fn unrequested(purse: &Purse, policy: &Policy<'_>, now: UnixMs) -> Option<Step> 
     (now < again).then_some(Step::WaitUntil(again))
 }
 
+/// Returns true if the order was found absent when no request could arrive any more.
+fn is_finally_absent(purse: &Purse, order: &Order, terms: &Terms, now: UnixMs) -> bool {
+    let end = requests_end(terms.backend, terms.deadline_ms);
+    let note = purse.note.as_ref().filter(|_| now >= end);
+    note.is_some_and(|note| *note == absence(terms.backend, terms.deadline_ms, order.made_ms, end))
+}
+
+/// Returns the fen that count for a user today in a purse of another event. An open order may be paid today,
+/// unless it can no longer be sent and the back end does not hold it.
+pub(super) fn counted_elsewhere(purse: &Purse, is_late: bool, now: UnixMs) -> u64 {
+    let may_be_paid = !is_late || purse.note_kind().is_none_or(|kind| kind.is_with_back_end());
+    let open = purse.open_order().filter(|(_, order)| may_be_paid && !order.by_file);
+    counted_on(purse, day_of(now)) + open.map_or(0, |(_, order)| order.amount.get())
+}
+
 /// Returns the fen of the paid orders that the back end may have counted for this day.
-fn paid_on(purse: &Purse, day: u64) -> u64 {
+fn counted_on(purse: &Purse, day: u64) -> u64 {
     let counts = |order: &&Order| {
-        order.state == OrderState::Paid && order.concluded_ms.is_some_and(|at| day <= day_of(at))
+        let is_of_day = order.concluded_ms.is_some_and(|at| day <= day_of(at));
+        order.state == OrderState::Paid && !order.by_file && is_of_day
     };
     purse.orders.iter().filter(counts).map(|order| order.amount.get()).sum()
 }

@@ -1,38 +1,92 @@
-//! Decides when a payer may call the back end: at its rate, and only to probe while it is in trouble.
-//! Times are the payer's uptime.
+//! Decides whether failures are those of single payees or of the back end. Times are the payer's uptime.
+//!
+//! One order that the back end takes proves that it works. So a payer halts only if it has taken none for a
+//! while, and meanwhile has failed for many payees, blocked many for one reason, or said that it pays nobody.
 //!
 //! Invariant: a halted payer keeps probing with one order, so payouts go on by themselves.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ticket::id::BuildId;
 use world::backoff::Backoff;
 
-/// Unknown outcomes in a row after which the back end counts as down.
-const UNKNOWN_MAX: u32 = 10;
-const SECOND: Duration = Duration::from_secs(1);
-/// Time that a caller may be late for its turn without losing it. Timers are coarser than high rates.
-const TURN_KEPT_FOR: Duration = Duration::from_millis(5);
-/// Share of the full rate that a throttled payer regains each second.
-const REGAINED_PER_SECOND: u32 = 20;
+use crate::payout::id::OrderId;
+
+/// Different payees whose failures halt a payer.
+const PAYEES_TO_HALT: usize = 10;
+/// Time for which failures must last. Errors return faster than payments, so they arrive in bunches.
+const FAILING_FOR: Duration = Duration::from_millis(500);
+/// Time between two probes with orders that have not failed.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// Maximum number of reasons for blocking that are counted at once.
+const REASONS_MAX: usize = 64;
 
 #[derive(Debug)]
 struct Halt {
     reason: String,
-    probe_at: Duration,
+    /// The reason for which everybody is blocked, if the set-up is wrong.
+    common_block: Option<String>,
+    untried_probe_at: Duration,
+    failed_probe_at: Duration,
     pauses: Backoff,
+}
+
+/// An order whose note blames its payee.
+#[derive(Clone, Debug)]
+pub(super) struct Blamed {
+    pub build: BuildId,
+    pub order: OrderId,
+    pub words: String,
+}
+
+/// Failures of one kind since the back end last took an order.
+#[derive(Debug, Default)]
+struct Streak {
+    since: Option<Duration>,
+    payees: BTreeSet<String>,
+    /// The back end's latest words.
+    words: String,
+}
+
+impl Streak {
+    fn add(&mut self, payee: Option<String>, words: &str, now: Duration) {
+        self.since.get_or_insert(now);
+        words.clone_into(&mut self.words);
+        if self.payees.len() < PAYEES_TO_HALT {
+            self.payees.extend(payee);
+        }
+    }
+
+    fn has_lasted(&self, time: Duration, now: Duration) -> bool {
+        self.since.is_some_and(|since| now >= since + time)
+    }
+
+    fn is_general(&self, now: Duration) -> bool {
+        self.payees.len() >= PAYEES_TO_HALT && self.has_lasted(FAILING_FOR, now)
+    }
 }
 
 /// A circuit breaker.
 #[derive(Debug)]
 pub(super) struct Gate {
     halt: Option<Halt>,
-    unknown: u32,
+    unknown: Streak,
+    paused: Streak,
+    /// By reason.
+    blocked: BTreeMap<String, (Streak, Vec<Blamed>)>,
     pause_max: Duration,
 }
 
 impl Gate {
     pub fn new(pause_max: Duration) -> Gate {
-        Gate { halt: None, unknown: 0, pause_max }
+        Gate {
+            halt: None,
+            unknown: Streak::default(),
+            paused: Streak::default(),
+            blocked: BTreeMap::new(),
+            pause_max,
+        }
     }
 
     /// Returns the reason why the payer is halted.
@@ -40,75 +94,109 @@ impl Gate {
         self.halt.as_ref().map(|halt| halt.reason.as_str())
     }
 
-    /// Returns true unless the payer is halted and has to wait for its next probe.
-    pub fn admits(&self, now: Duration) -> bool {
-        self.halt.as_ref().is_none_or(|halt| halt.probe_at <= now)
+    pub fn is_halted(&self) -> bool {
+        self.halt.is_some()
+    }
+
+    /// Returns true if the payer has had failures and no success for this long, even of one payee.
+    pub fn has_failed_for(&self, time: Duration, now: Duration) -> bool {
+        self.unknown.has_lasted(time, now)
+    }
+
+    /// Returns true if the payer is halted because everybody is blocked for this reason.
+    pub fn blocks_everybody(&self, reason: &str) -> bool {
+        self.common_block() == Some(reason)
+    }
+
+    fn common_block(&self) -> Option<&str> {
+        self.halt.as_ref()?.common_block.as_deref()
+    }
+
+    /// Returns true if an order that has not failed may be sent now.
+    pub fn admits_untried(&self, now: Duration) -> bool {
+        self.halt.as_ref().is_none_or(|halt| now >= halt.untried_probe_at)
+    }
+
+    /// Returns true if an order that has failed may be sent now.
+    pub fn admits_failed(&self, now: Duration) -> bool {
+        self.halt.as_ref().is_none_or(|halt| now >= halt.failed_probe_at)
     }
 
     /// Notes that a probe has begun.
     pub fn probed(&mut self, now: Duration) {
-        if let Some(halt) = &mut self.halt {
-            halt.probe_at = now + halt.pauses.next_pause();
+        let Some(halt) = &mut self.halt else { return };
+        halt.untried_probe_at = now + PROBE_EVERY;
+        if now >= halt.failed_probe_at {
+            halt.failed_probe_at = now + halt.pauses.next_pause();
         }
     }
 
+    /// Forgets all failures.
     pub fn open(&mut self) {
-        self.halt = None;
-        self.unknown = 0;
+        if self.is_halted() {
+            tracing::info!("payouts go on");
+        }
+        *self = Gate::new(self.pause_max);
     }
 
-    pub fn halt(&mut self, reason: String, now: Duration) {
-        match &mut self.halt {
-            Some(halt) => halt.reason = reason,
-            None => {
-                let mut pauses = Backoff::new(SECOND, self.pause_max);
-                self.halt = Some(Halt { reason, probe_at: now + pauses.next_pause(), pauses });
-            }
+    /// Notes an unknown outcome. `payee` is `None` if the order is known to fail while others are paid.
+    pub fn doubt(&mut self, payee: Option<String>, words: &str, now: Duration) {
+        self.unknown.add(payee, words, now);
+    }
+
+    /// Notes that the back end claims to pay nobody.
+    pub fn pause(&mut self, words: &str, now: Duration) {
+        self.paused.add(None, words, now);
+    }
+
+    /// Notes a blocked payee. The reason is the back end's words without the ids in them.
+    pub fn block(&mut self, payee: String, reason: String, blamed: Blamed, now: Duration) {
+        // It is a valid answer, so the back end is not down.
+        self.unknown = Streak::default();
+        if self.common_block().is_none() && self.paused.since.is_none() {
+            self.halt = None;
+        }
+        if self.blocked.len() >= REASONS_MAX {
+            self.blocked.clear();
+        }
+        let (streak, orders) = self.blocked.entry(reason).or_default();
+        streak.add(Some(payee), &blamed.words, now);
+        if orders.iter().take(PAYEES_TO_HALT).all(|known| known.order != blamed.order) {
+            orders.push(blamed);
         }
     }
 
-    /// Notes an unknown outcome.
-    pub fn doubt(&mut self, reason: &str, now: Duration) {
-        self.unknown = self.unknown.saturating_add(1);
-        if UNKNOWN_MAX <= self.unknown {
-            self.halt(format!("the back end gives no valid answers: {reason}"), now);
+    /// Halts if the failures so far call for it. Returns the orders whose payees were blamed wrongly.
+    pub fn review(&mut self, now: Duration) -> Vec<Blamed> {
+        let general = self.blocked.iter().find(|(_, (streak, _))| streak.is_general(now));
+        let general = general.map(|(reason, _)| reason.clone());
+        if let Some((reason, (streak, blamed))) =
+            general.and_then(|reason| self.blocked.remove_entry(&reason))
+        {
+            let words = streak.words;
+            let trouble =
+                format!("the back end blocks many users for one reason, so check its set-up: {words}");
+            self.paused = Streak::default();
+            self.halt(trouble, now).common_block = Some(reason);
+            return blamed;
         }
-    }
-}
-
-/// Even turns for one kind of call.
-#[derive(Debug)]
-pub(super) struct Pace {
-    full_rate: u32,
-    /// The rate right after the back end last throttled, and when that was.
-    throttled: Option<(u32, Duration)>,
-    next_turn: Duration,
-}
-
-impl Pace {
-    pub fn new(rate: u32) -> Pace {
-        Pace { full_rate: rate, throttled: None, next_turn: Duration::ZERO }
-    }
-
-    fn rate(&self, now: Duration) -> u32 {
-        let Some((lowered, since)) = self.throttled else { return self.full_rate };
-        let seconds = u32::try_from(now.saturating_sub(since).as_secs()).unwrap_or(u32::MAX);
-        let regained = self.full_rate.saturating_mul(seconds) / REGAINED_PER_SECOND;
-        lowered.saturating_add(regained).min(self.full_rate)
-    }
-
-    /// Takes the next turn, and returns the time until it comes.
-    pub fn take_turn(&mut self, now: Duration) -> Duration {
-        let turn = self.next_turn.max(now.saturating_sub(TURN_KEPT_FOR));
-        self.next_turn = turn + SECOND / self.rate(now);
-        turn.saturating_sub(now)
-    }
-
-    /// Halves the rate. Calls that were under way together count once.
-    pub fn slow_down(&mut self, now: Duration) {
-        if self.throttled.is_none_or(|(_, since)| since + SECOND <= now) {
-            self.throttled = Some((self.rate(now).div_ceil(2), now));
+        if self.paused.has_lasted(FAILING_FOR, now) {
+            self.halt(self.paused.words.clone(), now);
+        } else if self.unknown.is_general(now) {
+            self.halt(format!("the back end gives no valid answers: {}", self.unknown.words), now);
         }
+        Vec::new()
+    }
+
+    fn halt(&mut self, reason: String, now: Duration) -> &mut Halt {
+        let mut pauses = Backoff::new(PROBE_EVERY, self.pause_max);
+        let halt = self.halt.get_or_insert_with(|| {
+            tracing::warn!(reason, "payouts are halted, and go on by themselves");
+            let failed_probe_at = now + pauses.next_pause();
+            Halt { reason: String::new(), common_block: None, untried_probe_at: now, failed_probe_at, pauses }
+        });
+        halt.reason = reason;
+        halt
     }
 }
 
@@ -116,31 +204,32 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Counts the turns that callers get in the second from `now` on.
-    fn turns(pace: &mut Pace, now: Duration) -> usize {
-        std::iter::repeat_with(|| pace.take_turn(now))
-            .take_while(|wait| *wait < SECOND - TURN_KEPT_FOR)
-            .count()
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn fail(gate: &mut Gate, payees: impl IntoIterator<Item = usize>) {
+        for payee in payees {
+            gate.doubt(Some(payee.to_string()), "silence", Duration::ZERO);
+        }
     }
 
     #[test]
-    fn a_throttled_payer_halves_its_rate_once_and_regains_it() {
-        let mut pace = Pace::new(100);
-        assert_eq!(turns(&mut pace, 10 * SECOND), 100);
-        pace.slow_down(20 * SECOND);
-        pace.slow_down(20 * SECOND);
-        assert_eq!(turns(&mut pace, 20 * SECOND), 50);
-        assert_eq!(turns(&mut pace, 30 * SECOND), 100);
-    }
-
-    #[test]
-    fn only_unknown_outcomes_in_a_row_halt_a_payer() {
+    fn only_unknown_outcomes_of_different_payees_in_a_row_halt_a_payer() {
         let mut gate = Gate::new(60 * SECOND);
-        (1..UNKNOWN_MAX).for_each(|_| gate.doubt("silence", SECOND));
+        fail(&mut gate, [0]);
         gate.open();
-        (1..UNKNOWN_MAX).for_each(|_| gate.doubt("silence", SECOND));
+        fail(&mut gate, (1..PAYEES_TO_HALT).cycle().take(100));
+        gate.review(SECOND);
         assert_eq!(gate.trouble(), None);
-        gate.doubt("silence", SECOND);
-        assert_eq!([SECOND, 2 * SECOND].map(|now| gate.admits(now)), [false, true]);
+        fail(&mut gate, [0]);
+        gate.review(SECOND);
+        assert_eq!([SECOND, 2 * SECOND].map(|now| gate.admits_failed(now)), [false, true]);
+    }
+
+    #[test]
+    fn errors_that_overtake_the_payments_of_their_batch_halt_nobody() {
+        let mut gate = Gate::new(60 * SECOND);
+        fail(&mut gate, 0..100);
+        gate.review(FAILING_FOR / 2);
+        assert_eq!(gate.trouble(), None);
     }
 }

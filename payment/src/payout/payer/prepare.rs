@@ -1,124 +1,264 @@
 //! Turns due purses into jobs: verifies each purse, and stores its next order if it has no open one.
 //!
-//! Invariant: a job is about an order that the books hold, in a purse that bears finance's signature, of a
-//! build that has released no more than its ceiling.
+//! Invariants: a job sends only an order that the books hold, in a purse that bears finance's signature, of a
+//! build that has released no more than its ceiling. No order is made beyond a daily limit, or for a user who
+//! has stopped waiting for it.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use ticket::id::BuildId;
+use ticket::money::Fen;
 use tokio::sync::mpsc;
+use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::agenda::Memory;
-use super::attempt::Job;
-use super::decide::{Policy, Step, next_step};
+use super::agenda::{Lane, Memory};
+use super::allowance::{self, NoRoom, Share};
+use super::attempt::{Job, is_undecided};
+use super::book::WITHDRAW_AGAIN;
+use super::decide::{Policy, Step, counted_elsewhere, next_step};
+use super::pick::{Picked, Picker};
 use super::shared::{Shared, Trusted};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::PurseId;
+use crate::payout::postponement::Postponement;
 use crate::payout::purse::{Note, NoteKind, Order, OrderState, Purse};
+use crate::payout::settings::next_midnight;
 use crate::payout::store::{self, StoreError};
 
 /// Pause of a purse after the books failed to answer, or changed under the payer's hands.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// Time after a withdrawal for which its user is taken to be waiting.
+const AWAITED_FOR: Duration = Duration::from_secs(600);
 
-/// Purses of one build that are handed out by its agenda.
+/// An order that is yet to be stored.
+struct NewOrder {
+    purse: Purse,
+    memory: Memory,
+    amount: Fen,
+    share: Option<Share>,
+}
+
+/// A postponement that is yet to be stored.
+struct NewNote {
+    command: PurseCommand,
+    memory: Memory,
+    pause: Duration,
+}
+
+/// Purses of one build that are handed out by its agenda, and what becomes of them.
 struct Batch<'a> {
     shared: &'a Shared,
     trusted: Trusted,
     is_probe: bool,
+    jobs: Vec<Job>,
+    orders: Vec<NewOrder>,
+    notes: Vec<NewNote>,
 }
 
 pub(super) async fn run(shared: &Shared, jobs: mpsc::Sender<Job>) {
+    let mut picker = Picker::default();
     loop {
         let builds: Vec<BuildId> = shared.state.lock().builds.keys().copied().collect();
         let mut is_idle = true;
         for build in builds {
-            let Some((batch, purses)) = Batch::take(shared, build) else { continue };
+            let picked = picker.batch(&mut shared.state.lock(), build, shared.uptime(), shared.batch_len());
+            let Some(Picked { trusted, purses }) = picked else { continue };
             is_idle = false;
-            for job in batch.prepare(purses).await {
-                if job.is_probe {
-                    shared.state.lock().gate.probed(shared.uptime());
-                }
-                // Its receiver lives as long as this task.
-                let _ = jobs.send(job).await;
-            }
+            Batch::new(shared, trusted).run(purses, &jobs).await;
         }
-        if is_idle {
+        let probe = picker.probe(&mut shared.state.lock(), shared.uptime());
+        if let Some(Picked { trusted, purses }) = probe {
+            Batch { is_probe: true, ..Batch::new(shared, trusted) }.run(purses, &jobs).await;
+        } else if is_idle {
             shared.news.notified().await;
-        } else {
-            tokio::task::yield_now().await;
         }
+        tokio::task::yield_now().await;
     }
 }
 
 impl Batch<'_> {
-    /// Takes the purses that are due: one if the payer is halted and may probe.
-    fn take(shared: &Shared, build: BuildId) -> Option<(Batch<'_>, Vec<(PurseId, Memory)>)> {
-        let now = shared.uptime();
-        let mut state = shared.state.lock();
-        let trusted = state.permit(build, now).filter(|_| state.gate.admits(now))?.clone();
-        let is_probe = state.gate.trouble().is_some();
-        let count = if is_probe { 1 } else { shared.batch_len() };
-        let purses = state.builds.get_mut(&build)?.agenda.take(now, count);
-        (!purses.is_empty()).then_some((Batch { shared, trusted, is_probe }, purses))
+    fn new(shared: &Shared, trusted: Trusted) -> Batch<'_> {
+        Batch { shared, trusted, is_probe: false, jobs: Vec::new(), orders: Vec::new(), notes: Vec::new() }
     }
 
     fn give_back(&self, id: PurseId, memory: Memory, pause: Option<Duration>) {
         self.shared.give_back(self.trusted.terms.build, id, memory, pause);
     }
 
-    /// Returns jobs for some of the purses, and gives the others back.
-    async fn prepare(&self, purses: Vec<(PurseId, Memory)>) -> Vec<Job> {
-        let ids: Vec<PurseId> = purses.iter().map(|(id, _)| *id).collect();
-        let stored = self.read(&ids).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "the payer cannot read purses; retrying");
-            None
-        });
-        let Some(stored) = stored else {
-            purses.into_iter().for_each(|(id, memory)| self.give_back(id, memory, Some(AGAIN_AFTER)));
-            return Vec::new();
+    /// Makes jobs of some of the purses, and gives the others back.
+    async fn run(mut self, picked: Vec<(PurseId, Memory)>, jobs: &mpsc::Sender<Job>) {
+        let purses = self.read_verified(picked).await;
+        let elsewhere = match self.read_elsewhere(&purses).await {
+            Ok(elsewhere) => elsewhere,
+            Err(error) => {
+                tracing::warn!(%error, "the payer cannot read the purses of other events; retrying");
+                for (purse, memory) in purses {
+                    self.give_back(purse.id(), memory, Some(AGAIN_AFTER));
+                }
+                return;
+            }
         };
+        for ((purse, memory), elsewhere) in purses.into_iter().zip(elsewhere) {
+            self.plan(purse, memory, elsewhere).await;
+        }
+        self.store_orders().await;
+        self.store_notes().await;
+        for job in self.jobs {
+            if job.is_probe {
+                self.shared.state.lock().gate.probed(self.shared.uptime());
+            }
+            // Its receiver lives as long as this task.
+            let _ = jobs.send(job).await;
+        }
+    }
+
+    async fn plan(&mut self, purse: Purse, memory: Memory, elsewhere: u64) {
         let parts = &self.shared.parts;
+        let id = purse.id();
         let now = parts.clock.now();
         let policy = Policy {
             terms: &self.trusted.terms,
             limits: &parts.limits,
             after_refusal: parts.tuning.after_refusal,
         };
-        let mut jobs = Vec::new();
-        let mut orders = Vec::new();
-        for ((id, memory), bytes) in purses.into_iter().zip(stored) {
-            let Some(mut purse) = self.verified(id, bytes).await else {
-                self.give_back(id, memory, None);
-                continue;
-            };
-            match next_step(&purse, &policy, now) {
-                Step::Rest => self.give_back(id, memory, None),
-                // Not longer, in case the clock is set forward.
-                Step::WaitUntil(at) => {
-                    self.give_back(id, memory, Some(at.since(now).min(parts.tuning.poll_max)))
-                }
-                Step::Pursue => jobs.push(self.job(purse, memory)),
-                Step::Order(amount) if armed(Mutant::SendBeforeStore) => {
-                    let state = OrderState::Open;
-                    purse.orders.push(Order {
-                        amount,
-                        by_file: false,
-                        made_ms: now,
-                        state,
-                        concluded_ms: None,
-                    });
-                    jobs.push(self.job(purse, memory));
-                }
-                Step::Order(amount) => {
-                    let id = id.order(purse.next_number());
-                    orders.push((PurseCommand::Order { id, amount, by_file: false, at: now }, purse, memory));
-                }
+        let is_halted = !self.is_probe && self.shared.state.lock().holds_back(&self.trusted);
+        let has_failed = matches!(purse.note_kind(), Some(NoteKind::Failing | NoteKind::Blocked));
+        let afresh = memory.for_next_order();
+        match next_step(&purse, elsewhere, &policy, now) {
+            Step::Rest => self.give_back(id, memory, None),
+            Step::WaitUntil(at) => self.give_back(id, afresh, Some(self.pause_until(at))),
+            Step::UserLimit => {
+                let reason = "the user has received as much as the back end allows in a day".to_owned();
+                self.postpone(&purse, afresh, &Postponement { until: next_midnight(now), reason });
+            }
+            // Another payer has tried it, or this one did before the purse's news.
+            Step::Pursue if has_failed && !memory.lane.has_failed() => self.move_to(Lane::Failed, id, memory),
+            Step::Pursue if is_halted && !is_undecided(&purse, &memory) => {
+                self.move_to(memory.lane.max(Lane::Untried), id, memory);
+            }
+            Step::Pursue => self.add_job(purse, memory, None),
+            Step::Order(_) if is_halted => self.move_to(Lane::Untried, id, memory),
+            Step::Order(_) if self.trusted.is_restored && purse.orders.is_empty() && !memory.is_vetted => {
+                self.add_job(purse, memory, None);
+            }
+            Step::Order(amount) => self.plan_order(purse, afresh, amount).await,
+        }
+    }
+
+    async fn plan_order(&mut self, mut purse: Purse, memory: Memory, amount: Fen) {
+        let now = self.shared.parts.clock.now();
+        match allowance::count(self.shared, amount).await {
+            Err(NoRoom::Yet) => self.give_back(purse.id(), memory, Some(AGAIN_AFTER)),
+            Err(NoRoom::Today(postponement)) => self.postpone(&purse, memory, &postponement),
+            Ok(share) if !self.is_awaited(&purse, &memory) => {
+                allowance::give_back(self.shared, share).await;
+                self.postpone(
+                    &purse,
+                    memory,
+                    &Postponement { until: now, reason: WITHDRAW_AGAIN.to_owned() },
+                );
+            }
+            Ok(share) if armed(Mutant::SendBeforeStore) => {
+                let state = OrderState::Open;
+                purse.orders.push(Order { amount, by_file: false, made_ms: now, state, concluded_ms: None });
+                self.add_job(purse, memory, share);
+            }
+            Ok(share) => self.orders.push(NewOrder { purse, memory, amount, share }),
+        }
+    }
+
+    /// Returns false if a bill made now would wait in vain for its user, and use up the day's limit.
+    fn is_awaited(&self, purse: &Purse, memory: &Memory) -> bool {
+        let parts = &self.shared.parts;
+        let state = self.shared.state.lock();
+        if !parts.backend.needs_withdrawal() || !state.is_upgraded {
+            return true;
+        }
+        let build = state.builds.get(&self.trusted.terms.build);
+        let waited = match purse.open_order() {
+            // This payer did not see the withdrawal arrive, which may be as old as the order.
+            Some((_, order)) if build.is_some_and(|build| memory.woken_at <= build.reread_until) => {
+                parts.clock.now().since(order.made_ms)
+            }
+            _ => self.shared.uptime().saturating_sub(memory.woken_at),
+        };
+        waited < AWAITED_FOR && purse.note_kind() != Some(NoteKind::Postponed)
+    }
+
+    fn move_to(&self, lane: Lane, id: PurseId, memory: Memory) {
+        self.give_back(id, Memory { lane, ..memory }, Some(Duration::ZERO));
+    }
+
+    /// Returns the pause of a purse that waits for a date. Its reason may end earlier.
+    fn pause_until(&self, date: UnixMs) -> Duration {
+        let parts = &self.shared.parts;
+        date.since(parts.clock.now()).min(parts.tuning.poll_max).max(AGAIN_AFTER)
+    }
+
+    fn postpone(&mut self, purse: &Purse, memory: Memory, postponement: &Postponement) {
+        let note = Some(postponement.to_note());
+        let pause = self.pause_until(postponement.until);
+        if purse.note == note {
+            return self.give_back(purse.id(), memory, Some(pause));
+        }
+        self.shared.state.lock().counts.paused += 1;
+        let command = PurseCommand::Note { purse: purse.id(), orders: purse.next_number(), note };
+        self.notes.push(NewNote { command, memory, pause });
+    }
+
+    fn add_job(&mut self, purse: Purse, memory: Memory, share: Option<Share>) {
+        let mut job = Job::new(purse, &self.trusted, memory);
+        job.is_awaited = self.is_awaited(&job.purse, &memory);
+        job.is_probe = self.is_probe;
+        job.share = share;
+        self.jobs.push(job);
+    }
+
+    /// Returns the purses that can be read and bear finance's signature, and gives the others back.
+    async fn read_verified(&self, picked: Vec<(PurseId, Memory)>) -> Vec<(Purse, Memory)> {
+        let ids: Vec<PurseId> = picked.iter().map(|(id, _)| *id).collect();
+        let stored = self.read(&ids).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the payer cannot read purses; retrying");
+            None
+        });
+        let Some(stored) = stored else {
+            picked.into_iter().for_each(|(id, memory)| self.give_back(id, memory, Some(AGAIN_AFTER)));
+            return Vec::new();
+        };
+        let mut purses = Vec::new();
+        for ((id, memory), bytes) in picked.into_iter().zip(stored) {
+            match self.verified(id, bytes).await {
+                Some(purse) => purses.push((purse, memory)),
+                None => self.give_back(id, memory, None),
             }
         }
-        jobs.extend(self.store_orders(orders).await);
-        jobs
+        purses
+    }
+
+    /// Returns, for each purse, the fen of other events that count against its user's daily limit.
+    async fn read_elsewhere(&self, purses: &[(Purse, Memory)]) -> Result<Vec<u64>, StoreError> {
+        let parts = &self.shared.parts;
+        let mut counted = vec![0_u64; purses.len()];
+        if parts.limits.user_daily.is_none() || armed(Mutant::UserLimitPerEvent) {
+            return Ok(counted);
+        }
+        let others: Vec<(BuildId, bool)> = {
+            let state = self.shared.state.lock();
+            let others = state.builds.iter().filter(|(id, _)| **id != self.trusted.terms.build);
+            others.filter_map(|(id, build)| Some((*id, build.trusted.as_ref()?.is_late))).collect()
+        };
+        for (build, is_late) in others {
+            let ids: Vec<PurseId> =
+                purses.iter().map(|(purse, _)| PurseId::of(build, &purse.release.login)).collect();
+            let stored = store::read(&*parts.kv, &ids).await?;
+            for (fen, bytes) in counted.iter_mut().zip(stored) {
+                let Some(other) = bytes.and_then(|bytes| Purse::decode(&bytes)) else { continue };
+                *fen = fen.saturating_add(counted_elsewhere(&other, is_late, parts.clock.now()));
+            }
+        }
+        Ok(counted)
     }
 
     /// Reads purses. Returns `None` if their build has released more than its ceiling.
@@ -156,24 +296,43 @@ impl Batch<'_> {
         None
     }
 
-    async fn store_orders(&self, orders: Vec<(PurseCommand, Purse, Memory)>) -> Vec<Job> {
-        let commands: Vec<PurseCommand> = orders.iter().map(|(command, ..)| command.clone()).collect();
+    async fn store_orders(&mut self) {
+        let orders = std::mem::take(&mut self.orders);
+        let at = self.shared.parts.clock.now();
+        let mut commands = Vec::new();
+        for NewOrder { purse, amount, .. } in &orders {
+            let id = purse.id().order(purse.next_number());
+            commands.push(PurseCommand::Order { id, amount: *amount, by_file: false, at });
+        }
         let answers = store::execute(&*self.shared.parts.kv, &commands).await;
-        let mut jobs = Vec::new();
-        for ((command, before, memory), answer) in orders.into_iter().zip(answers) {
-            let id = command.purse();
-            let purse = answer.ok().and_then(|bytes| store::decode(id, &bytes).ok());
-            // A newer release has to be verified first.
-            let purse = purse.filter(|purse| purse.release == before.release);
-            match purse.filter(|purse| purse.open_order().is_some_and(|(_, order)| !order.by_file)) {
-                Some(purse) => jobs.push(self.job(purse, Memory { attempts: 0, counted_on: None, ..memory })),
-                None => self.give_back(id, memory, Some(AGAIN_AFTER)),
+        for (new, answer) in orders.into_iter().zip(answers) {
+            let id = new.purse.id();
+            match answer.ok().and_then(|bytes| store::decode(id, &bytes).ok()) {
+                Some(purse) if new.is_open_in(&purse) => self.add_job(purse, new.memory, new.share),
+                _ => {
+                    allowance::give_back(self.shared, new.share).await;
+                    self.give_back(id, new.memory, Some(AGAIN_AFTER));
+                }
             }
         }
-        jobs
     }
 
-    fn job(&self, purse: Purse, memory: Memory) -> Job {
-        Job::new(purse, &self.trusted.terms, memory, self.is_probe)
+    async fn store_notes(&self) {
+        let commands: Vec<PurseCommand> = self.notes.iter().map(|new| new.command.clone()).collect();
+        let answers = store::execute(&*self.shared.parts.kv, &commands).await;
+        for (new, answer) in self.notes.iter().zip(answers) {
+            let pause = if answer.is_ok() { new.pause } else { AGAIN_AFTER };
+            self.give_back(new.command.purse(), new.memory, Some(pause));
+        }
+    }
+}
+
+impl NewOrder {
+    /// Returns true if the books' answer holds this order. A newer release would have to be verified first, and
+    /// another payer's amount counted.
+    fn is_open_in(&self, stored: &Purse) -> bool {
+        let is_same =
+            stored.open_order().is_some_and(|(_, order)| !order.by_file && order.amount == self.amount);
+        is_same && stored.release == self.purse.release
     }
 }

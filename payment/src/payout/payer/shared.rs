@@ -1,6 +1,6 @@
 //! The parts and the state that a payer's four tasks share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,17 +12,20 @@ use ticket::money::Fen;
 use ticket::sign::VerifyingKey;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use world::{Clock, NodeId};
+use world::{Clock, NodeId, UnixMs};
 
-use super::agenda::{Agenda, Memory};
-use super::gate::{Gate, Pace};
-use super::lease::Allowance;
+use super::agenda::{Agenda, Lane, Memory};
+use super::allowance::Allowance;
+use super::gate::Gate;
+use super::pace::Pace;
 use crate::payout::id::PurseId;
 use crate::payout::mandate::Terms;
 use crate::payout::provider::Provider;
-use crate::payout::settings::{Backend, DAY, Limits};
+use crate::payout::settings::{Backend, DAY, Limits, day_of};
 
 const BATCH_LEN_MAX: usize = 512;
+/// Length from which a wait that the back end asked for is reported as a trouble.
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// Returns a build's `sign.pub` from the payer's own disk.
 pub type FinanceKeys = Arc<dyn Fn(BuildId) -> Option<VerifyingKey> + Send + Sync>;
@@ -34,7 +37,8 @@ pub struct Tuning {
     pub after_refusal: Duration,
     /// Maximum time between two attempts with unknown outcomes, and between two probes.
     pub retry_max: Duration,
-    /// Maximum time between two questions about an order that the back end or the user has to decide.
+    /// Maximum time between two questions about an order that the back end or the user has to decide,
+    /// and between two attempts at an order that keeps failing while others are paid.
     pub poll_max: Duration,
 }
 
@@ -49,6 +53,8 @@ pub struct PayerParts {
     pub kv: Arc<dyn Kv>,
     pub clock: Arc<dyn Clock>,
     pub backend: Backend,
+    /// The wallet or merchant that the provider reaches, as `Settings::identity` names it.
+    pub identity: Option<String>,
     pub provider: Arc<dyn Provider>,
     pub limits: Limits,
     pub keys: FinanceKeys,
@@ -86,6 +92,10 @@ pub(super) struct Trusted {
     pub key: VerifyingKey,
     pub ceiling: Fen,
     pub is_paused: bool,
+    /// True from the deadline on.
+    pub is_late: bool,
+    /// True if the books come from a snapshot, and so may lack payments.
+    pub is_restored: bool,
 }
 
 #[derive(Debug, Default)]
@@ -94,6 +104,10 @@ pub(super) struct Build {
     pub agenda: Agenda,
     /// Reason why nobody of this build is paid.
     pub trouble: Option<String>,
+    /// True if the payer cannot pay this build, but nobody waits for its money either.
+    pub is_settled: bool,
+    /// Uptime until which the payer read the lists from their start. What it found there may be old news.
+    pub reread_until: Duration,
 }
 
 pub(super) struct State {
@@ -104,6 +118,24 @@ pub(super) struct State {
     pub leased_until: Duration,
     /// Uptime until which another payer is known to pay. This one cannot probe meanwhile, so its halt is stale.
     pub relieved_until: Duration,
+    /// Uptime until which the lease is kept without work, so that no other payer ignores a `Retry-After`.
+    pub keeps_lease_until: Duration,
+    /// Uptime until which the back end wants no calls.
+    pub quiet_until: Duration,
+    /// Payees whose calls were throttled in a row.
+    pub throttled: BTreeSet<String>,
+    /// Date at which the back end last took an order from any payer.
+    pub took_ms: Option<UnixMs>,
+    /// Uptime at which this payer learnt of that.
+    pub took_at: Duration,
+    /// The day on which the daily limit of the settings was last reached, and the sentence that says so.
+    pub own_limit: Option<(u64, String)>,
+    /// The same for a daily limit that the back end has reported.
+    pub limit_of_back_end: Option<(u64, String)>,
+    /// Moving average of the time in which the back end answers.
+    pub call_time: Duration,
+    /// True once the books can store a postponement.
+    pub is_upgraded: bool,
     pub gate: Gate,
     pub asks: Pace,
     pub sends: Pace,
@@ -114,7 +146,39 @@ impl State {
     /// Returns the build's terms if this payer may make and send its orders now.
     pub fn permit(&self, build: BuildId, now: Duration) -> Option<&Trusted> {
         let trusted = self.builds.get(&build)?.trusted.as_ref()?;
-        (now < self.fresh_until.min(self.leased_until) && !trusted.is_paused).then_some(trusted)
+        let is_own_turn = (self.quiet_until..self.fresh_until.min(self.leased_until)).contains(&now);
+        (is_own_turn && !trusted.is_paused).then_some(trusted)
+    }
+
+    /// Returns true if a halt applies to a build. After its deadline there are only questions, which go on.
+    pub fn holds_back(&self, trusted: &Trusted) -> bool {
+        self.gate.is_halted() && !trusted.is_late
+    }
+
+    /// Returns the builds that are trusted and not paused.
+    pub fn running(&self) -> impl Iterator<Item = (&Trusted, &Agenda)> {
+        let trusted = self.builds.values().filter_map(|build| Some((build.trusted.as_ref()?, &build.agenda)));
+        trusted.filter(|(trusted, _)| !trusted.is_paused)
+    }
+
+    /// Returns true if a purse is due whose order has had no try.
+    pub fn has_first_tries(&self, now: Duration) -> bool {
+        self.running().any(|(_, agenda)| agenda.has_due(&Lane::FIRST_TRIES, now))
+    }
+
+    /// Notes the proof that the back end works.
+    pub fn took_order(&mut self, date: UnixMs, now: Duration) {
+        self.took_ms = Some(date);
+        self.took_at = now;
+        self.limit_of_back_end = None;
+        self.gate.open();
+    }
+
+    /// Halves the rate, and makes no call before `quiet_until`.
+    pub fn slow_down(&mut self, quiet_until: Duration, now: Duration) {
+        self.asks.slow_down(now);
+        self.sends.slow_down(now);
+        self.quiet_until = self.quiet_until.max(quiet_until);
     }
 }
 
@@ -135,6 +199,15 @@ impl Shared {
             fresh_until: Duration::ZERO,
             leased_until: Duration::ZERO,
             relieved_until: Duration::ZERO,
+            keeps_lease_until: Duration::ZERO,
+            quiet_until: Duration::ZERO,
+            throttled: BTreeSet::new(),
+            took_ms: None,
+            took_at: Duration::ZERO,
+            own_limit: None,
+            limit_of_back_end: None,
+            call_time: Duration::ZERO,
+            is_upgraded: false,
             gate: Gate::new(parts.tuning.retry_max),
             asks: Pace::new(parts.limits.rate),
             sends: Pace::new(parts.limits.rate),
@@ -154,9 +227,22 @@ impl Shared {
         BATCH_LEN_MAX.min(self.parts.limits.rate as usize)
     }
 
-    /// Forgets the agendas of an earlier run, whose purses may still count as handed out.
-    pub fn forget(&self) {
+    /// Forgets the work of an earlier run, whose purses and shares may still count as under way.
+    pub async fn forget(&self) {
         self.state.lock().builds.clear();
+        *self.allowance.lock().await = Allowance::default();
+    }
+
+    /// Checks that this payer reaches the back end, and the account there, that the terms name.
+    pub fn check_back_end(&self, terms: &Terms) -> Result<(), String> {
+        let Terms { build, backend, .. } = terms;
+        let own = self.parts.backend;
+        if *backend != own {
+            return Err(format!(
+                "build {build} is paid through {backend}, but this payer's cluster.toml names {own}"
+            ));
+        }
+        terms.check_identity(self.parts.identity.as_deref())
     }
 
     /// Returns a purse to its agenda, to be looked at again after `pause`, or only after news.
@@ -168,9 +254,18 @@ impl Shared {
 
     pub fn status(&self) -> PayerStatus {
         let state = self.state.lock();
-        let of_builds = state.builds.values().filter_map(|build| build.trouble.as_deref());
-        let halt = state.gate.trouble().filter(|_| state.relieved_until <= self.uptime());
-        let troubles = halt.into_iter().chain(of_builds).map(str::to_owned).collect();
-        PayerStatus { is_active: self.uptime() < state.leased_until, troubles, counts: state.counts }
+        let now = self.uptime();
+        let today = day_of(self.parts.clock.now());
+        let halt = state.gate.trouble().filter(|_| state.relieved_until <= now);
+        let mut troubles = Vec::from_iter(halt.map(str::to_owned));
+        let limits = state.own_limit.iter().chain(&state.limit_of_back_end);
+        troubles.extend(limits.filter(|(day, _)| *day == today).map(|(_, reason)| reason.clone()));
+        let quiet_for = state.quiet_until.saturating_sub(now);
+        if quiet_for > LONG_WAIT {
+            troubles.push(format!("the back end wants no calls for {} more seconds", quiet_for.as_secs()));
+        }
+        let unsettled = state.builds.values().filter(|build| !build.is_settled);
+        troubles.extend(unsettled.filter_map(|build| build.trouble.clone()));
+        PayerStatus { is_active: now < state.leased_until, troubles, counts: state.counts }
     }
 }

@@ -3,19 +3,23 @@
 //! Invariant: a payer acts on a mandate only if its terms bear the signature of the key on the payer's disk,
 //! and only for a few seconds after it read the mandate. So a pause, or the loss of the quorum, stops it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvsvr::api::KvError;
 use ticket::id::BuildId;
+use world::UnixMs;
 
-use super::lease::{self, LEASE_FOR, Turn};
-use super::shared::{Shared, Trusted};
-use crate::keyspace;
+use super::agenda::Lane;
+use super::lease::{LEASE_FOR, Seen, Turn};
+use super::shared::{Shared, State, Trusted};
+use crate::payout::file::close::requests_end;
 use crate::payout::id::{DUE, PurseId};
-use crate::payout::mandate::{self, Mandate, MandateError};
-use crate::payout::settings::DAY;
+use crate::payout::mandate::{self, Mandate, MandateError, Terms};
+use crate::payout::settings::{Backend, DAY};
+use crate::payout::store;
+use crate::{keyspace, restored};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Time for which a mandate counts as current.
@@ -23,26 +27,92 @@ const FRESH_FOR: Duration = Duration::from_secs(4);
 /// Time before its end at which a lease is renewed.
 const RENEW_BEFORE: Duration = Duration::from_secs(4);
 /// Time after its deadline for which a build's open orders are still asked about.
-const ASKED_ABOUT_FOR: Duration = DAY.saturating_mul(2);
+const ASKED_ABOUT_FOR: Duration = DAY.saturating_mul(30);
+/// Time after its deadline for which a payer reports that it cannot pay a build.
+const REPORTED_FOR: Duration = DAY.saturating_mul(2);
+/// Time for which a payer without success renews its lease. One question to the back end fits into it.
+const TROUBLED_TERM: Duration = Duration::from_secs(8);
+/// Time for which such a payer leaves the expired lease to the others.
+const STANDS_BACK_FOR: Duration = Duration::from_secs(1);
+/// Step of the date from which it counts as set forward.
+const LEAP_MIN: Duration = Duration::from_secs(60);
 /// Due purses of one build in memory beyond which a payer reads no more.
 const DUE_MAX: usize = 16_384;
 const PAGE_LEN: usize = 4_096;
 
 const _: () = assert!(RENEW_BEFORE.as_millis() + LOOK_EVERY.as_millis() < LEASE_FOR.as_millis());
 
-/// The last key that was read of each group's list of purses with work.
-type Cursors = BTreeMap<(BuildId, u32), Bytes>;
+/// A place in one group's list of purses with work.
+#[derive(Default)]
+struct Cursor {
+    /// The last key that was read.
+    after: Option<Bytes>,
+    has_reached_end: bool,
+}
+
+type Cursors = BTreeMap<(BuildId, u32), Cursor>;
+
+/// A payer's own history with the lease.
+#[derive(Default)]
+struct Tenure {
+    /// Uptime since which it has held the lease without a gap.
+    since: Duration,
+    /// The lease's `took_ms`, as it was last read or written.
+    took_ms: Option<UnixMs>,
+}
+
+/// A build's place relative to its deadline. When that changes, so does the next step of every purse.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Phase {
+    deadline_ms: UnixMs,
+    is_late: bool,
+    have_requests_ended: bool,
+}
+
+impl Phase {
+    fn of(terms: &Terms, now: UnixMs) -> Phase {
+        let deadline_ms = terms.deadline_ms;
+        let have_requests_ended = now >= requests_end(terms.backend, deadline_ms);
+        Phase { deadline_ms, is_late: now >= deadline_ms, have_requests_ended }
+    }
+}
 
 pub(super) async fn run(shared: &Shared) {
     // Apart, so that a data group without a leader does not cost the lease.
-    tokio::join!(follow_mandates(shared), follow_lists(shared));
+    tokio::join!(follow_mandates(shared), follow_lists(shared), follow_date(shared));
+}
+
+/// Shortens pauses when the date leaps ahead of the timers, as it does after a machine was suspended.
+async fn follow_date(shared: &Shared) {
+    loop {
+        let date = shared.parts.clock.now();
+        let uptime = shared.uptime();
+        tokio::time::sleep(LOOK_EVERY).await;
+        let leap = shared.parts.clock.now().since(date).saturating_sub(shared.uptime() - uptime);
+        if leap >= LEAP_MIN {
+            shared.state.lock().builds.values_mut().for_each(|build| build.agenda.hasten(leap));
+        }
+    }
+}
+
+/// Reads which builds came from a snapshot. That is fixed before a cluster first starts.
+async fn read_restored(shared: &Shared) -> BTreeSet<BuildId> {
+    loop {
+        match restored::read_all(&*shared.parts.kv).await {
+            Ok(records) => return records.iter().map(|record| record.build).collect(),
+            Err(error) => tracing::warn!(%error, "the payer cannot read the records of a restore; retrying"),
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
 }
 
 async fn follow_mandates(shared: &Shared) {
+    let restored = read_restored(shared).await;
+    let mut tenure = Tenure::default();
     loop {
-        if let Err(error) = read_mandates(shared).await {
+        if let Err(error) = read_mandates(shared, &restored).await {
             tracing::warn!(%error, "the payer cannot read the mandates; retrying");
-        } else if let Err(error) = keep_lease(shared).await {
+        } else if let Err(error) = keep_lease(shared, &mut tenure).await {
             tracing::warn!(%error, "the payer cannot renew its lease; retrying");
         }
         shared.news.notify_one();
@@ -50,16 +120,29 @@ async fn follow_mandates(shared: &Shared) {
     }
 }
 
-async fn read_mandates(shared: &Shared) -> Result<(), MandateError> {
+async fn read_mandates(shared: &Shared, restored: &BTreeSet<BuildId>) -> Result<(), MandateError> {
     // Taken before the question: the answer is at least as new as this.
     let asked_at = shared.uptime();
-    let mut mandates = mandate::read_all(&*shared.parts.kv).await?;
+    let mandates = mandate::read_all(&*shared.parts.kv).await?;
     let now = shared.parts.clock.now();
-    mandates.retain(|mandate| now < mandate.terms().deadline_ms.plus(ASKED_ABOUT_FOR));
-    let verdicts: BTreeMap<BuildId, Result<Trusted, String>> =
-        mandates.iter().map(|mandate| (mandate.terms().build, verify(shared, mandate))).collect();
+    let mut verdicts = BTreeMap::new();
+    for mandate in &mandates {
+        let terms = mandate.terms();
+        let late_by = now.since(terms.deadline_ms);
+        // No payer takes part in paying by file.
+        if terms.backend == Backend::File || late_by >= ASKED_ABOUT_FOR {
+            continue;
+        }
+        let verdict = verify(shared, mandate, restored.contains(&terms.build));
+        if verdict.is_ok() || late_by < REPORTED_FOR {
+            verdicts.insert(terms.build, verdict);
+        }
+    }
+    let was_upgraded = shared.state.lock().is_upgraded;
+    let is_upgraded = was_upgraded || store::is_upgraded(&*shared.parts.kv).await?;
 
     let mut state = shared.state.lock();
+    state.is_upgraded = is_upgraded;
     // Its agenda stays, because its purses may be handed out.
     for (_, build) in state.builds.iter_mut().filter(|(id, _)| !verdicts.contains_key(id)) {
         build.trusted = None;
@@ -70,22 +153,17 @@ async fn read_mandates(shared: &Shared) -> Result<(), MandateError> {
         if build.trusted.is_none() || verdict.is_err() {
             build.trouble = verdict.as_ref().err().cloned();
         }
+        build.is_settled &= verdict.is_err();
         build.trusted = verdict.ok();
     }
     state.fresh_until = asked_at + FRESH_FOR;
     Ok(())
 }
 
-fn verify(shared: &Shared, mandate: &Mandate) -> Result<Trusted, String> {
+fn verify(shared: &Shared, mandate: &Mandate, is_restored: bool) -> Result<Trusted, String> {
     let terms = mandate.terms();
     let build = terms.build;
-    let own = shared.parts.backend;
-    if terms.backend != own {
-        let signed = terms.backend;
-        return Err(format!(
-            "build {build} is paid through {signed}, but this payer's cluster.toml names {own}"
-        ));
-    }
+    shared.check_back_end(terms)?;
     let key = (shared.parts.keys)(build).ok_or_else(|| {
         format!(
             "this payer lacks the keys of build {build}: run `hongbao deploy keys` and install its new bundle"
@@ -94,43 +172,110 @@ fn verify(shared: &Shared, mandate: &Mandate) -> Result<Trusted, String> {
     if !mandate.signed.is_signed_by(&key) {
         return Err(format!("the payout terms of build {build} do not bear finance's signature"));
     }
-    Ok(Trusted { terms: terms.clone(), key, ceiling: mandate.ceiling, is_paused: mandate.paused.is_some() })
+    Ok(Trusted {
+        terms: terms.clone(),
+        key,
+        ceiling: mandate.ceiling,
+        is_paused: mandate.paused.is_some(),
+        is_late: shared.parts.clock.now() >= terms.deadline_ms,
+        is_restored,
+    })
 }
 
-/// Takes or renews the lease while there is work. A halted payer lets it expire between its probes, so that a
-/// payer that can reach the back end takes over.
-async fn keep_lease(shared: &Shared) -> Result<(), KvError> {
+fn has_work(state: &State, now: Duration) -> bool {
+    state.running().any(|(trusted, agenda)| {
+        let may_repeat = trusted.is_late || state.gate.admits_failed(now);
+        agenda.has_handed_out()
+            || agenda.has_due(&[Lane::News, Lane::Untried, Lane::Undecided], now)
+            || (may_repeat && agenda.has_due(&Lane::FAILURES, now))
+    })
+}
+
+/// Returns true if it is time to take or renew the lease. A payer without success lets it expire now and then,
+/// so that a payer that can reach the back end takes over.
+fn wants_lease(state: &State, tenure: &Tenure, now: Duration) -> bool {
+    if now + RENEW_BEFORE < state.leased_until {
+        return false;
+    }
+    let has_news_for_others = state.took_ms != tenure.took_ms;
+    if has_news_for_others || now < state.quiet_until {
+        return true;
+    }
+    let only_fails = state.gate.has_failed_for(LEASE_FOR, now) && !state.has_first_tries(now);
+    let has_had_its_turn =
+        (tenure.since + TROUBLED_TERM..state.leased_until + STANDS_BACK_FOR).contains(&now);
+    let stands_back = has_had_its_turn && (state.gate.is_halted() || only_fails);
+    !stands_back && (now < state.keeps_lease_until || has_work(state, now))
+}
+
+async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError> {
+    let parts = &shared.parts;
+    let mut only_writer = shared.allowance.lock().await;
+    only_writer.return_surplus(parts).await?;
     let asked_at = shared.uptime();
-    let trouble = {
+    {
         let mut state = shared.state.lock();
         if state.builds.values().all(|build| build.trusted.is_none() || build.agenda.is_empty()) {
             state.gate.open();
         }
-        let mut paying =
-            state.builds.values().filter(|build| build.trusted.as_ref().is_some_and(|it| !it.is_paused));
-        let has_work = paying.any(|build| build.agenda.is_busy(asked_at));
-        if !has_work || !state.gate.admits(asked_at) || asked_at + RENEW_BEFORE < state.leased_until {
+        if !wants_lease(&state, tenure, asked_at) {
             return Ok(());
         }
-        state.gate.trouble().map(str::to_owned)
+    }
+    let mut seen = Seen::read(&*parts.kv, parts.node).await?;
+    let (trouble, took_ms) = {
+        let mut state = shared.state.lock();
+        if let Some(date) = seen.lease.took_ms.filter(|date| Some(*date) != tenure.took_ms) {
+            tenure.took_ms = Some(date);
+            state.took_order(date, asked_at);
+        }
+        (state.gate.trouble().map(str::to_owned), state.took_ms)
     };
-    let _only_writer = shared.allowance.lock().await;
-    match lease::hold(&*shared.parts.kv, shared.parts.node, shared.parts.clock.now(), trouble).await? {
-        Turn::Own => shared.state.lock().leased_until = asked_at + LEASE_FOR,
-        Turn::OtherPays => shared.state.lock().relieved_until = asked_at + LEASE_FOR,
+    seen.lease.took_ms = took_ms;
+    let turn = seen.hold(&*parts.kv, parts.node, parts.clock.now(), trouble).await?;
+    let mut state = shared.state.lock();
+    match turn {
+        Turn::Own => {
+            if asked_at >= state.leased_until {
+                tenure.since = asked_at;
+            }
+            tenure.took_ms = took_ms;
+            state.leased_until = asked_at + LEASE_FOR;
+        }
+        Turn::OtherPays => state.relieved_until = asked_at + LEASE_FOR,
         Turn::Missed => {}
     }
     Ok(())
 }
 
+/// Notes whether anybody waits for the money of a build that this payer cannot pay.
+async fn check_settled(shared: &Shared, id: BuildId) {
+    let Ok(sums) = store::sums(&*shared.parts.kv, id).await else { return };
+    if let Some(build) = shared.state.lock().builds.get_mut(&id) {
+        build.is_settled = sums.purses > 0 && sums.owed.is_zero() && sums.sending.is_zero();
+    }
+}
+
 async fn follow_lists(shared: &Shared) {
     let mut cursors = Cursors::new();
+    let mut phases = BTreeMap::new();
     loop {
-        let builds: Vec<BuildId> = {
+        let now = shared.parts.clock.now();
+        let builds: Vec<(BuildId, Option<Phase>)> = {
             let state = shared.state.lock();
-            state.builds.iter().filter(|(_, build)| build.trusted.is_some()).map(|(id, _)| *id).collect()
+            let current =
+                state.builds.iter().filter(|(_, build)| build.trusted.is_some() || build.trouble.is_some());
+            let phase = |trusted: &Trusted| Phase::of(&trusted.terms, now);
+            current.map(|(id, build)| (*id, build.trusted.as_ref().map(phase))).collect()
         };
-        for build in builds {
+        for (build, phase) in builds {
+            let Some(phase) = phase else {
+                check_settled(shared, build).await;
+                continue;
+            };
+            if phases.insert(build, phase) != Some(phase) {
+                cursors.retain(|(id, _), _| *id != build);
+            }
             for group in 0..shared.parts.kv.data_groups() {
                 if let Err(error) = read_list(shared, build, group, &mut cursors).await {
                     tracing::warn!(%error, %build, "the payer cannot read the purses that are due; retrying");
@@ -148,17 +293,27 @@ async fn read_list(
     group: u32,
     cursors: &mut Cursors,
 ) -> Result<(), KvError> {
-    let due = shared.state.lock().builds.get(&build).map(|build| build.agenda.due(shared.uptime(), DUE_MAX));
+    let due = shared
+        .state
+        .lock()
+        .builds
+        .get(&build)
+        .map(|build| build.agenda.due(&Lane::FIRST_TRIES, shared.uptime(), DUE_MAX));
     if due.is_none_or(|due| DUE_MAX <= due) {
         return Ok(());
     }
     let prefix = keyspace::of_build(DUE, build.tag());
-    let after = cursors.get(&(build, group)).map(|key| &key[..]);
-    let page = shared.parts.kv.scan(group, &prefix, after, PAGE_LEN).await?;
+    let cursor = cursors.entry((build, group)).or_default();
+    let page = shared.parts.kv.scan(group, &prefix, cursor.after.as_deref(), PAGE_LEN).await?;
+    let is_rereading = !cursor.has_reached_end;
+    cursor.has_reached_end |= page.len() < PAGE_LEN;
     let Some((last, _)) = page.last() else { return Ok(()) };
-    cursors.insert((build, group), last.clone());
+    cursor.after = Some(last.clone());
     let now = shared.uptime();
     if let Some(build) = shared.state.lock().builds.get_mut(&build) {
+        if is_rereading {
+            build.reread_until = now;
+        }
         page.iter().filter_map(|(_, id)| PurseId::from_bytes(id)).for_each(|id| build.agenda.wake(id, now));
     }
     shared.news.notify_one();

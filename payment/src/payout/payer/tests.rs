@@ -1,17 +1,26 @@
 //! Payers against the real books and a wallet in memory, on tokio's paused clock.
 
+mod bad_payees;
+mod daily_limits;
+mod deadlines;
+
 use std::collections::BTreeSet;
 
+use kvsvr::api::Kv;
 use kvsvr::testing::Injector;
+use ticket::control::{FORMAT, encode};
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
 
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::mandate::{Pause, Terms};
 use crate::payout::provider::Answer;
-use crate::payout::purse::{NoteKind, Order, OrderState, Purse, Release};
+use crate::payout::purse::{Note, NoteKind, Order, OrderState, Purse, Release};
 use crate::payout::settings::{Backend, Limits};
-use crate::payout::testing::{BUILD, Mood, SECOND, START, Till, login, order_id, pass, release, terms};
+use crate::payout::testing::{
+    BUILD, Mood, SECOND, START, Till, finance_key, login, order_id, pass, release, terms,
+};
+use crate::restored::{Restored, restored_key};
 use crate::testing::{block_on, every_fault};
 
 const USER: u64 = 7;
@@ -338,4 +347,26 @@ async fn a_treasurer_who_releases_beyond_the_ceiling_stops_the_payer() {
     pass(10).await;
     assert_eq!(till.wallet.sends(), []);
     assert!(payer.status().troubles[0].contains("approved only 0.59 yuan"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_payment_from_before_a_restore_is_not_taken_for_that_of_a_later_win() {
+    let till = restored(&paid_once().await).await;
+    let record = Restored {
+        format: FORMAT,
+        build: BUILD,
+        event: "gala".to_owned(),
+        saved_ms: START,
+        restored_ms: START,
+        caught_up_ms: Some(START),
+        took_opens: true,
+        is_plan_in_doubt: false,
+    };
+    till.kv.put(restored_key(BUILD).as_bytes(), &encode(&record)).await.expect("no faults here");
+    till.release(USER, &[60]).await;
+    till.release(1, &[5]).await;
+    till.start("a1");
+    pass(5).await;
+    assert_eq!(note(&till).await, Some(NoteKind::Stopped));
+    assert_eq!(till.sums().await.paid.get(), 5);
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use payment::payout::id::OrderId;
 use payment::payout::mandate::{Mandate, Terms};
-use payment::payout::purse::Purse;
-use payment::payout::settings::Settings;
+use payment::payout::purse::{NoteKind, Purse};
+use payment::payout::settings::{Backend, Settings};
 use payment::trace::standing::Standing;
 use world::UnixMs;
 
@@ -18,7 +18,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(300);
 /// The reason why the money of a purse waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StuckReason {
-    /// The back end has given no final answer in time.
+    /// The back end fails for this order, or has given no final answer in time.
     Unanswered,
     Waiting(Standing),
 }
@@ -60,8 +60,9 @@ impl PurseRules {
     pub fn stuck_reason(&self, purse: &Purse) -> Option<StuckReason> {
         let is_overdue =
             purse.open_order().is_some_and(|(_, order)| self.now >= order.made_ms.plus(ANSWERED_WITHIN));
+        let is_failing = purse.note_kind() == Some(NoteKind::Failing);
         match self.standing(purse) {
-            Standing::OnItsWay if is_overdue => Some(StuckReason::Unanswered),
+            Standing::OnItsWay if is_overdue || is_failing => Some(StuckReason::Unanswered),
             Standing::Settled | Standing::OnItsWay | Standing::ByFile => None,
             standing => Some(StuckReason::Waiting(standing)),
         }
@@ -72,7 +73,11 @@ impl PurseRules {
         let standing = self.standing(purse);
         let needs_withdrawal = self.terms().backend.needs_withdrawal();
         match (standing, purse.open_order()) {
-            (Standing::OnItsWay | Standing::Blocked | Standing::Held, Some((open, _))) => Ok(open),
+            (Standing::Refused { .. }, _) if self.terms().backend == Backend::File => Err(Standing::ByFile),
+            (
+                Standing::OnItsWay | Standing::DailyLimit { .. } | Standing::Blocked | Standing::Held,
+                Some((open, _)),
+            ) => Ok(open),
             (Standing::Refused { .. } | Standing::Held, None) if needs_withdrawal => {
                 Err(Standing::NeedsWithdrawal)
             }
@@ -85,8 +90,7 @@ impl PurseRules {
 #[cfg(test)]
 mod tests {
     use payment::payout::mandate::Pause;
-    use payment::payout::purse::{Note, NoteKind, OrderState};
-    use payment::payout::settings::Backend;
+    use payment::payout::purse::{Note, OrderState};
 
     use super::*;
     use crate::money::payout::testing::{DEADLINE, ORDERED, mandate, purse};

@@ -128,7 +128,13 @@ impl Released {
                 return format!("The user is owed less than the back end's minimum of {minimum} yuan.");
             }
             Standing::DailyLimit { until } => {
-                return format!("The user has reached the back end's daily limit, until {}.", time(until));
+                return format!(
+                    "The user's or the back end's daily limit is reached, until {}.",
+                    time(until)
+                );
+            }
+            Standing::Refused { again_at } if again_at >= self.mandate.terms().deadline_ms => {
+                "The last order was refused. Once the user's account is fixed, finance can pay by file."
             }
             Standing::Refused { again_at } => {
                 let again = time(again_at);

@@ -59,7 +59,8 @@ impl Scene {
 
     async fn mandate(&self, build: BuildId, paused: Option<Pause>) {
         let backend = self.purses.settings.backend;
-        let terms = Terms { build, event: "gala".to_owned(), backend, deadline_ms: START.plus(TERM) };
+        let terms =
+            Terms { build, event: "gala".to_owned(), backend, deadline_ms: START.plus(TERM), rider: None };
         let signed = terms.sign(&key());
         let mandate = Mandate { format: FORMAT, signed, ceiling: Fen::MAX, paused, grants: Vec::new() };
         self.kv.put(mandate_key(build).as_bytes(), &encode(&mandate)).await.expect("no faults here");
@@ -324,4 +325,13 @@ async fn users_whose_purses_stall_leave_places_to_those_of_other_groups() {
     assert!(waiting.iter_mut().all(|view| view.now_or_never().is_none()));
     assert_eq!(scene.purses.show(&same).now_or_never(), Some(Err(PayoutFailure::Unavailable)));
     assert_eq!(scene.purses.show(&other).now_or_never(), None, "it has a place, and waits");
+}
+
+#[tokio::test]
+async fn a_user_whose_payment_a_bank_refused_is_told_so_and_cannot_withdraw() {
+    let scene = Scene::new(Backend::File, &[88]).await;
+    scene.refuse(88).await;
+    let shown = scene.shown().await;
+    assert_eq!(shown.status, "refused");
+    assert!(!shown.can_withdraw);
 }

@@ -11,7 +11,7 @@ fn limits(minimum: u64, maximum: u64) -> Limits {
 }
 
 fn step(purse: &Purse, limits: &Limits, now: UnixMs) -> Step {
-    next_step(purse, &Policy { terms: &terms(Backend::Wallet), limits, after_refusal: DAY }, now)
+    next_step(purse, 0, &Policy { terms: &terms(Backend::Wallet), limits, after_refusal: DAY }, now)
 }
 
 fn concluded(amount: Fen, state: OrderState) -> Order {
@@ -46,7 +46,7 @@ fn a_users_daily_limit_holds_the_rest_back_until_midnight_in_china() {
     let midnight = START.plus(DAY / 2);
     assert_eq!(step(&purse(900, &[(200, OrderState::Paid)]), &limits, START), Step::Order(Fen::new(100)));
     let full = purse(900, &[(200, OrderState::Paid), (100, OrderState::Paid)]);
-    assert_eq!(step(&full, &limits, START), Step::WaitUntil(midnight));
+    assert_eq!(step(&full, &limits, START), Step::UserLimit);
     assert_eq!(step(&full, &limits, midnight), Step::Order(Fen::new(200)));
 }
 

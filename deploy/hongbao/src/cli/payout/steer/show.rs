@@ -112,6 +112,9 @@ fn show(purse: &Value) -> String {
         lines.push(columns(&head, &purse["orders"]));
     }
     let note = text(&purse["note"]["text"]);
+    if purse["note"]["kind"] == "waiting" {
+        lines.push("note: the back end holds the open order, and has not decided".to_owned());
+    }
     if !note.is_empty() {
         lines.push(format!("note: {note}"));
     }

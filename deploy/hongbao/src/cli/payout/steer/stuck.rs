@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use admin::money::payout::rules::{PurseRules, StuckReason};
 use admin::money::payout::unpaid;
 use payment::payout::id::OrderId;
-use payment::payout::purse::{NoteKind, Purse};
+use payment::payout::purse::{Note, NoteKind, Purse};
 use serde::Serialize;
 use serde_json::Value;
 use shell::output::columns;
@@ -57,13 +57,20 @@ impl Stuck {
             unpaid_fen,
             reason,
             order: purse.next_number().checked_sub(1).map(|number| purse.id().order(number)),
-            note: note.map(|note| note.text.clone()),
+            note: note.map(explain),
         });
     }
 
     pub fn into_json(mut self) -> Value {
         self.lines.sort_by_key(|line| line.reason);
         serde_json::json!({ "reasons": self.totals.into_values().collect::<Vec<_>>(), "purses": self.lines })
+    }
+}
+
+fn explain(note: &Note) -> String {
+    match note.kind {
+        NoteKind::Waiting if note.text.is_empty() => "the back end holds the order as waiting".to_owned(),
+        _ => note.text.clone(),
     }
 }
 
