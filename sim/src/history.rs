@@ -15,6 +15,7 @@ pub mod leases;
 pub mod payouts;
 pub mod queue;
 pub mod survival;
+pub mod week;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<R> {

@@ -75,6 +75,8 @@ impl Build {
 pub enum Order {
     Failover(ZoneId),
     Restore(ZoneId),
+    /// Runs `zone list`, and then the command that it suggests for this zone. Rejected if it suggests none.
+    Advised(ZoneId),
     Revoke(KeyId),
     /// Replaces the node's lost disk with its new one in every group.
     Replace(NodeId),
@@ -95,6 +97,7 @@ impl Display for Order {
         match self {
             Order::Failover(zone) => write!(f, "zone failover {zone}"),
             Order::Restore(zone) => write!(f, "zone restore {zone}"),
+            Order::Advised(_) => write!(f, "zone list"),
             Order::Revoke(key) => write!(f, "key revoke {key}"),
             Order::Replace(node) => write!(f, "kv member replace {node}"),
             Order::Push(build) => write!(f, "deploy push --build {}", build.name()),

@@ -75,7 +75,10 @@ pub fn steps(drill: &Drill, commands: &OperatorHistory, spells: &[Spell]) -> Vec
             Order::Failover(zone) if failed_over.contains(&zone) => continue,
             Order::Failover(zone) => {
                 failed_over.push(zone);
-                if is_up(spells, zone, op.invoked.at_ms) {
+                let at_ms = op.invoked.at_ms;
+                // Force was needed if the nodes judged that the zone serves users. Dead nodes are no reason for it.
+                if is_up(spells, zone, at_ms) || (reply.was_forced && has_only_nodes_down(drill, zone, at_ms))
+                {
                     continue;
                 }
             }
@@ -106,6 +109,14 @@ fn is_up(spells: &[Spell], zone: ZoneId, at_ms: u64) -> bool {
     now.all(|spell| spell.condition == Condition::Up)
 }
 
+/// Returns true if the zone has faults at this time, and each only stops or stalls single nodes.
+fn has_only_nodes_down(drill: &Drill, zone: ZoneId, at_ms: u64) -> bool {
+    let nodes = drill.scene().nodes_of(zone);
+    let current = drill.schedule.faults.iter().filter(|fault| (fault.from_ms..fault.to_ms).contains(&at_ms));
+    let mut own = current.filter(|fault| nodes.iter().any(|node| fault.hits(*node))).peekable();
+    own.peek().is_some() && own.all(|fault| fault.silences() && !nodes.iter().all(|node| fault.hits(*node)))
+}
+
 fn of_order(order: Order, was_forced: bool, directories: &mut Directories) -> Step {
     match order {
         Order::Failover(zone) => {
@@ -120,6 +131,7 @@ fn of_order(order: Order, was_forced: bool, directories: &mut Directories) -> St
         Order::Restore(zone) => {
             step(&format!("When `hongbao status` shows that zone {zone} serves again"), &order.to_string())
         }
+        Order::Advised(zone) => step(&format!("To see what zone {zone} needs"), &order.to_string()),
         Order::Revoke(key) => step(
             &format!("When data key {key} has leaked"),
             &format!("{order} --reason 'the key has leaked'"),
@@ -210,6 +222,15 @@ mod tests {
             "hongbao reconcile run --build amended-1",
         ];
         assert_eq!(lines[lines.len() - expected.len()..], expected);
+    }
+
+    #[test]
+    fn forcing_the_failover_of_a_zone_with_a_dead_node_is_not_recommended() {
+        let text = DRILL.replace(r#"["b"]"#, r#"["b2"]"#) + "\nevent.nodes_per_zone = 2";
+        let drill = parse_for(&text, None).expect("a drill");
+        let spells = lanes(&drill.schedule, &drill.scene(), drill.setting.ends_ms);
+        let steps = steps(&drill, &played([done(Order::Failover(node("b1").zone()), true)]), &spells);
+        assert!(steps.iter().all(|step| !step.command.contains("failover")), "{steps:?}");
     }
 
     #[test]

@@ -126,7 +126,7 @@ fn the_shipped_drills_can_be_played_and_are_those_an_operator_must_have_seen() {
     }
     let seen = "zone-kill zone-cut-off island-at-slot-start island-during-failover two-links-down slow-disk queue-backlog key-leak \
                 late-sponsor wrong-zone old-zone-returns late-start crowd-in-one-zone mistaken-failover \
-                zone-dead-before-start clock-leaps";
+                zone-dead-before-start clock-leaps zone-lost-with-nodes-down";
     for must in seen.split_whitespace() {
         assert!(drills.contains_key(must), "{must} is not shipped");
     }

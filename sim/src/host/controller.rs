@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::records;
-use admin::api::ZoneRequest;
+use admin::api::{Judgement, ZoneRequest};
 use admin::clients;
 use admin::cluster::failover::{NodeView, Operation, View, decide};
 use admin::error::{ErrorKind, OpError};
@@ -60,10 +60,12 @@ async fn decide_now(tools: &Tools, zone: ZoneId, verb: ZoneVerb) -> Result<Opera
     let roster = known.map(|known| known.dir.roster.clone());
     // It assumes that every node is healthy.
     let verified = roster.iter().flat_map(|roster| &roster.files).map(|file| file.no).collect();
-    let well = NodeView { serving: true, verified, ..NodeView::default() };
+    let well = NodeView { verified, ..NodeView::default() };
     let nodes = tools.connected.cluster.nodes.iter().map(|node| (node.id, well.clone())).collect();
     let now = tools.clock.now();
-    let view = View { zones, event, roster, nodes, now };
+    let health =
+        tools.connected.cluster.zones().into_iter().map(|zone| (zone, Judgement::default())).collect();
+    let view = View { zones, event, roster, health, nodes, now };
     let reason = "an old controller".to_owned();
     let request = ZoneRequest { reason, dry_run: false, force: true, operation: None };
     let wanted = match verb {

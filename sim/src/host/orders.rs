@@ -5,12 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::ZoneRequest;
+use admin::api::{ZoneRequest, ZonesReport};
+use admin::cluster::health::Advice;
 use admin::cluster::{membership, zone};
 use admin::error::{ErrorKind, OpError};
 use admin::event;
 use ticket::rules::{STOPPED, UNSET};
 use tokio::sync::mpsc;
+use world::ZoneId;
 use world::background::spawn;
 
 use super::operator::{Tools, because};
@@ -50,9 +52,18 @@ pub(crate) async fn obey(tools: Arc<Tools>, mut orders: mpsc::UnboundedReceiver<
 async fn carry_out(tools: &Tools, call: OperatorCall) -> bool {
     use ErrorKind::{Conflict, Denied, Invalid, NotFound, Refused, Unverified};
     let shared = &tools.shared;
-    let order = call.order;
+    let (chosen, may_force) = match call.order {
+        Order::Advised(zone) => (advised(tools, zone).await, false),
+        order => (Ok(order), true),
+    };
+    let order = *chosen.as_ref().unwrap_or(&call.order);
+    let call = OperatorCall { order, ..call };
     let id = shared.evidence().commands.invoke(shared.moment(), OPERATOR_CLIENT, None, call);
-    let outcome = match send(tools, order).await {
+    let answer = match chosen {
+        Ok(order) => send(tools, order, may_force).await,
+        Err(failure) => Err(failure),
+    };
+    let outcome = match answer {
         Ok(reply) => Outcome::Done(reply),
         Err(OpError {
             kind: Conflict | Denied | Invalid | NotFound | Refused | Unverified, message, ..
@@ -65,7 +76,25 @@ async fn carry_out(tools: &Tools, call: OperatorCall) -> bool {
     done
 }
 
-async fn send(tools: &Tools, order: Order) -> Result<OperatorReply, OpError> {
+/// Returns the order that `zone list` suggests for a zone. `Refused` if it suggests none.
+async fn advised(tools: &Tools, zone: ZoneId) -> Result<Order, OpError> {
+    let report: ZonesReport = tools.connected.get("/v1/zones").await?;
+    let (order, effect) = match report.advice(zone) {
+        Some(Advice::Failover) => (Order::Failover(zone), "failover-advised"),
+        Some(Advice::Restore) => (Order::Restore(zone), "restore-advised"),
+        None => {
+            let zones = report.judgements().unwrap_or_default();
+            let zones: Vec<String> =
+                zones.iter().map(|(zone, judged)| format!("{zone} is {judged}")).collect();
+            let message = format!("it suggests no command for zone {zone}: {}", zones.join("; "));
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+    };
+    tools.shared.happened(effect);
+    Ok(order)
+}
+
+async fn send(tools: &Tools, order: Order, may_force: bool) -> Result<OperatorReply, OpError> {
     let connected = &*tools.connected;
     let mut was_forced = false;
     let (changed, said) = match order {
@@ -75,18 +104,21 @@ async fn send(tools: &Tools, order: Order) -> Result<OperatorReply, OpError> {
                 |force| zone::request(connected, zone, verb, ZoneRequest { force, ..because("simulated") });
             let outcome = match ask(false).await {
                 // The operator forces the failover of a serving zone, which is the worst case.
-                Err(refusal) if refusal.message.contains("--force") => {
+                Err(refusal) if may_force && refusal.message.contains("--force") => {
                     tools.shared.happened("failover-refused-without-force");
                     was_forced = true;
                     ask(true).await?
                 }
                 answer => answer?,
             };
-            (
-                outcome.changed,
-                format!("zone {} is {} at epoch {}", outcome.zone, outcome.state, outcome.epoch),
-            )
+            let mut said = format!("zone {zone} is {} at epoch {}", outcome.state, outcome.epoch);
+            if order == Order::Restore(zone) && !outcome.nodes_down.is_empty() {
+                tools.shared.happened("restored-with-nodes-down");
+                said += &format!(", without {}", list(&outcome.nodes_down));
+            }
+            (outcome.changed, said)
         }
+        Order::Advised(_) => unreachable!("the advice has taken its place"),
         Order::Revoke(key) => {
             let (active, _) = event::active(connected).await?;
             let report = tools.revoke(active.build, key).await?;

@@ -20,7 +20,8 @@ use crate::host::node::{Push, Site};
 use crate::host::orders::Given;
 use crate::knobs::Scenario;
 use crate::schedule::fault::{Aim, Effect};
-use crate::schedule::{Command, Fault, Kind};
+use crate::schedule::loss::expected_of_advice;
+use crate::schedule::{Command, Expect, Fault, Kind};
 use crate::stage::Stage;
 use crate::target::Target;
 
@@ -179,7 +180,15 @@ impl Nemesis {
     }
 
     pub(super) fn give_order(&mut self, stage: &Stage, number: usize) {
-        let Command { order, expect, times, .. } = self.schedule.commands[number];
+        let command = &self.schedule.commands[number];
+        let Command { order, mut expect, times, .. } = *command;
+        if expect == Expect::Any
+            && self.knobs.scenario == Scenario::Event
+            && let Some(certain) = expected_of_advice(&self.schedule, &self.knobs.topology.voters(), command)
+        {
+            expect = certain;
+            self.count("advice-judged");
+        }
         for _ in 0..times {
             // Without a receiver the run has no operator.
             let _ = stage.orders.send(Given { call: OperatorCall { order, expect }, until_done: false });

@@ -1,4 +1,4 @@
-//! Generates episodes: the faults of one class with their targets, and the operator's reactions. Three classes
+//! Generates episodes: the faults of one class with their targets, and the operator's reactions. Four classes
 //! combine several kinds of fault:
 //!
 //! ```text
@@ -11,12 +11,15 @@
 //!            cases it stalls while it claims files for a slot, if the slots are known
 //!   slow-survivors
 //!            a zone is lost while the disks of the others are slow, and often their lines too
+//!   nodes-down
+//!            a zone is lost while nodes of the others are dead or hang (episode/nodes_down.rs)
 //! ```
 //!
 //! Invariant: a node is down for one reason at a time, and only one zone's disks are damaged. An episode that
 //! does not fit into the schedule is dropped.
 
 mod amendments;
+mod nodes_down;
 
 use std::ops::RangeInclusive;
 
@@ -76,7 +79,11 @@ pub(super) struct Builder<'a> {
 impl Class {
     pub(super) fn takes_nodes_down(self) -> bool {
         let stops = Kind::TABLE.iter().any(|row| row.class == self && row.effect == Effect::Outage);
-        stops || matches!(self, Class::Blackout | Class::Zone | Class::Amnesia | Class::SlowSurvivors)
+        stops
+            || matches!(
+                self,
+                Class::Blackout | Class::Zone | Class::Amnesia | Class::SlowSurvivors | Class::NodesDown
+            )
     }
 }
 
@@ -92,6 +99,7 @@ impl<'a> Builder<'a> {
             Class::Zombie => self.zombie(chance),
             Class::Surge => self.surge(chance),
             Class::SlowSurvivors => self.slow_survivors(chance),
+            Class::NodesDown => self.nodes_down(chance),
             class if class.takes_nodes_down() => self.outage(class, operated, chance),
             Class::Partition | Class::OneWay | Class::Flap | Class::Hold | Class::Latency | Class::Loss => {
                 self.link(class, operated, chance);
@@ -433,7 +441,13 @@ fn kind(class: Class, chance: &mut Stream) -> (Kind, i64) {
         C::Overload => (Kind::Burst, chance.random_range(2..=20)),
         C::Clients => (Kind::CrashCrowd, chance.random_range(1..=100)),
         C::Bank => (Kind::BankFault(pick(&BankFault::ALL, chance)), chance.random_range(1..=100)),
-        C::OldController | C::Operator | C::Amnesia | C::Zombie | C::Surge | C::SlowSurvivors => {
+        C::OldController
+        | C::Operator
+        | C::Amnesia
+        | C::Zombie
+        | C::Surge
+        | C::SlowSurvivors
+        | C::NodesDown => {
             unreachable!("{class} has its own episodes")
         }
     }

@@ -62,12 +62,12 @@ macro_rules! classes {
     };
 }
 
-// Amnesia, Zombie and SlowSurvivors combine kinds (episode.rs).
+// Amnesia, Zombie, SlowSurvivors and NodesDown combine kinds (episode.rs).
 classes! {
     Crash, PowerCut, Blackout, Pause, Zone, Partition, OneWay, Flap, Hold, Latency, Loss, Repeat,
     SlowDisk, FullDisk, FailedSync, BitRot, DamagedFile, LostDisk, SwappedDisks, Clock, Election, Snapshot,
     Overload, Clients, Backlog, Bank, TicketFile, OldController, Operator, Amnesia, Zombie, Surge,
-    SlowSurvivors,
+    SlowSurvivors, NodesDown,
 }
 
 impl fmt::Display for Class {
@@ -171,6 +171,11 @@ impl Fault {
     /// Returns true if the node is down until the fault ends.
     pub fn stops(&self, node: NodeId) -> bool {
         self.kind.row().effect == Effect::Outage && self.hits(node)
+    }
+
+    /// Returns true if its nodes are dead or hang, and their disks are unharmed.
+    pub(crate) fn silences(&self) -> bool {
+        matches!(self.kind, Kind::Crash | Kind::PowerCut | Kind::Pause)
     }
 
     /// Returns true if nothing passes from one node to the other until the fault ends.

@@ -1,11 +1,12 @@
 //! Finds the loss of a zone that I10 covers in a schedule, and the time that the other zones have to recover.
+//! It also says which advice an operator must get during a loss.
 //!
 //! Invariant: the deadline follows from the schedule and the settings alone, not from what the nodes did.
 
 use admin::config::Raft;
-use world::ZoneId;
+use world::{NodeId, ZoneId};
 
-use super::{Fault, Kind};
+use super::{Command, Expect, Fault, Kind, Order, Schedule};
 use crate::target::Target;
 
 /// Slowest sync that I10 covers.
@@ -18,6 +19,11 @@ pub(crate) const ELECTION_MS: u64 = 5_000;
 const ELECTION_TIMEOUTS: u64 = 12;
 /// Number of syncs in a row until a new leader commits. Each of six may first wait for another group's.
 pub(crate) const ELECTION_SYNCS: u64 = 12;
+
+/// Time after which an operator looks at a zone that was lost or has returned. Elections have ended by then.
+pub(crate) const NOTICED_MS: u64 = 3_000;
+/// Time for two `zone list` and a failover, each of which waits for silent nodes.
+pub(crate) const ADVICE_MS: u64 = 6_000;
 
 /// Loss of a zone that the other two must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +50,29 @@ pub fn first_loss(faults: &[Fault], raft: Raft) -> Option<Loss> {
         from_ms: lost.from_ms,
         deadline_ms,
     })
+}
+
+/// Returns the outcome that following the advice must have: a lost zone is failed over, and no other zone is.
+/// `None` unless one zone is lost, and the only other faults so far are dead or hung nodes that are no `voters`.
+pub(crate) fn expected_of_advice(
+    schedule: &Schedule,
+    voters: &[NodeId],
+    command: &Command,
+) -> Option<Expect> {
+    let Order::Advised(asked) = command.order else { return None };
+    let done_ms = command.at_ms + ADVICE_MS;
+    let is_harmless = |fault: &Fault| fault.silences() && !voters.iter().any(|voter| fault.hits(*voter));
+    let faults = schedule.faults.iter().filter(|fault| fault.from_ms < done_ms && !is_harmless(fault));
+    let [loss] = faults.collect::<Vec<_>>()[..] else { return None };
+    let [Target::Zone(lost)] = loss.place[..] else { return None };
+    let is_lost = loss.silences() && loss.from_ms + NOTICED_MS <= command.at_ms && done_ms <= loss.to_ms;
+    let interferes = |other: &&Command| match other.order {
+        Order::Advised(zone) => zone == asked,
+        order => matches!(order, Order::Failover(_) | Order::Restore(_)),
+    };
+    let so_far = schedule.commands.iter().filter(|other| other.at_ms <= command.at_ms);
+    let is_first = so_far.filter(interferes).map(|other| other.times).sum::<u32>() == 1;
+    (is_lost && is_first).then_some(if asked == lost { Expect::Done } else { Expect::Refused })
 }
 
 fn is_slowness(fault: &Fault) -> bool {
