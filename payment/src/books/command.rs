@@ -26,8 +26,8 @@ use ticket::opening::Opening;
 use crate::keyspace::{self, BuildTag, Deposit, parts};
 use crate::row::{Reason, Row};
 
-/// Numbers and names of the kinds of commands. Those from 10 to 15 are about purses (`purse/command.rs`).
-pub const KINDS: [(u8, &str); 16] = [
+/// Numbers and names of the kinds of commands. 10 to 15 and 19 to 21 are about purses (`purse/command.rs`).
+pub const KINDS: [(u8, &str); 19] = [
     (1, "settle"),
     (2, "keep"),
     (3, "finish"),
@@ -44,6 +44,9 @@ pub const KINDS: [(u8, &str); 16] = [
     (15, "lapse"),
     (16, "adjust"),
     (18, "erase"),
+    (19, "reduce"),
+    (20, "correct"),
+    (21, "recover"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,9 @@
 //!   order      no order is open; it has the next number         owed -> sending
 //!   conclude   it is the open order                             sending -> paid, or back to owed
 //!   lapse      no order is open; nothing stays owed             owed -> lapsed
+//!   reduce     it is a payer's open order, and gets smaller     sending -> owed
+//!   correct    the order still has the result that is meant     paid -> owed, or owed -> paid
+//!   recover    the credits cover the joined orders              as in the image
 //!   note, request                                               none
 //! ```
 //! Each command also updates the group's sums, and its list of purses with work. A release or a request moves
@@ -64,6 +67,11 @@ pub(super) fn decide(state: &dyn State, command: &[u8]) -> Verdict<Decision> {
         PurseCommand::Note { orders, note: new, .. } => note(&mut purse, orders, new),
         PurseCommand::Request(id) => request(&mut purse, id),
         PurseCommand::Lapse { total, .. } => lapse(&mut purse, total)?,
+        PurseCommand::Recover(image) => recover(&mut purse, &image)?,
+        PurseCommand::Reduce { id, amount } => reduce(&mut purse, id, amount)?,
+        PurseCommand::Correct { id, concluded_ms, conclusion, at } => {
+            correct(&mut purse, id, concluded_ms, conclusion, at)?
+        }
     };
     let answer = if answers_with_purse { purse.encode() } else { Bytes::new() };
     Ok(Decision { answer, ..store(state, id, Some(&before), purse, change)? })
@@ -132,26 +140,106 @@ fn conclude(purse: &mut Purse, id: OrderId, conclusion: Conclusion, at: UnixMs) 
     Ok(Change::Updated)
 }
 
+fn reduce(purse: &mut Purse, id: OrderId, amount: Fen) -> Verdict<Change> {
+    let open = purse.open_order().filter(|(open, order)| *open == id && !order.by_file);
+    let (_, order) = open.ok_or_else(|| format!("order {id} is not a payer's open order"))?;
+    if amount >= order.amount {
+        return Ok(Change::None);
+    }
+    if amount.is_zero() {
+        return Err(format!("order {id} cannot be for nothing").into());
+    }
+    if !matches!(purse.note_kind(), Some(NoteKind::Blocked | NoteKind::Failing)) {
+        return Err(format!("the back end has not rejected order {id}").into());
+    }
+    purse.orders[usize::from(id.number)].amount = amount;
+    purse.note = None;
+    Ok(Change::Due)
+}
+
+fn correct(
+    purse: &mut Purse,
+    id: OrderId,
+    concluded_ms: UnixMs,
+    conclusion: Conclusion,
+    at: UnixMs,
+) -> Verdict<Change> {
+    let order =
+        purse.orders.get_mut(usize::from(id.number)).ok_or_else(|| format!("there is no order {id}"))?;
+    let (state, note) = match conclusion {
+        Conclusion::Paid(amount) if amount == order.amount => (OrderState::Paid, None),
+        Conclusion::Paid(amount) => return Err(format!("order {id} is not for {amount} yuan").into()),
+        Conclusion::Refused(text) => (OrderState::Refused, Some(Note { kind: NoteKind::Refused, text })),
+    };
+    if order.state == state {
+        return Ok(Change::None);
+    }
+    if order.concluded_ms != Some(concluded_ms) || at <= concluded_ms {
+        return Err(format!("another command changed order {id} meanwhile; repeat it").into());
+    }
+    order.state = state;
+    order.concluded_ms = Some(at);
+    if purse.checked_sums().is_none() {
+        return Err(format!("the money of order {id} is in a later order, or has lapsed").into());
+    }
+    purse.corrected.insert(id.number);
+    if purse.open_order().is_none() && purse.note_kind() != Some(NoteKind::Stopped) {
+        purse.note = note;
+    }
+    Ok(Change::Due)
+}
+
+fn recover(purse: &mut Purse, image: &Purse) -> Verdict<Change> {
+    let joined = purse.joined(image);
+    if joined == *purse {
+        return Ok(Change::None);
+    }
+    if joined.checked_sums().is_none() {
+        return Err(format!("the recovered orders of user {} exceed the credits", purse.release.login).into());
+    }
+    // A note about an open order stays true while that order does.
+    let is_same_order = joined.orders == purse.orders;
+    let note = if is_same_order { &purse.note } else { &image.note };
+    let note = note.clone().filter(|note| match note.kind {
+        NoteKind::Stopped => false,
+        NoteKind::Waiting => joined.open_order().is_some(),
+        NoteKind::Refused => joined.orders.last().is_some_and(|order| order.state == OrderState::Refused),
+        _ => is_same_order,
+    });
+    *purse = Purse { note, is_requested: purse.is_requested && is_same_order, ..joined };
+    Ok(Change::Due)
+}
+
 fn note(purse: &mut Purse, orders: u16, new: Option<Note>) -> Change {
-    // A late note about an order must not hide how that order ended.
-    let is_stop = new.as_ref().is_some_and(|note| note.kind == NoteKind::Stopped);
-    let is_current = orders == purse.next_number() && (is_stop || purse.open_order().is_some());
-    if !is_current || purse.note == new {
+    let kind = new.as_ref().map(|note| note.kind);
+    let is_open = purse.open_order().is_some();
+    let is_known = purse.note_kind().is_some_and(|kind| kind.is_with_back_end() || kind == NoteKind::Stopped);
+    let applies = match kind {
+        Some(NoteKind::Stopped) => true,
+        // These two say nothing about the order, so they must not hide what is known.
+        Some(NoteKind::Failing) => is_open && !is_known,
+        Some(NoteKind::Postponed) => (is_open || !purse.sums().owed.is_zero()) && !is_known,
+        // A late note about an order must not hide how that order ended.
+        _ => is_open,
+    };
+    if orders != purse.next_number() || !applies || purse.note == new {
         return Change::None;
     }
     purse.note = new;
+    if kind == Some(NoteKind::Postponed) {
+        purse.is_requested = false;
+    }
     Change::Updated
 }
 
 fn request(purse: &mut Purse, id: OrderId) -> Change {
     match purse.open_order() {
-        Some((open, _)) if open == id => Change::Due,
-        None if id.number == purse.next_number() && !purse.sums().owed.is_zero() => {
-            purse.is_requested = true;
-            Change::Due
-        }
-        _ => Change::None,
+        Some((open, _)) if open == id => {}
+        None if id.number == purse.next_number() && !purse.sums().owed.is_zero() => purse.is_requested = true,
+        _ => return Change::None,
     }
+    purse.note.take_if(|note| note.kind == NoteKind::Postponed);
+    Change::Due
 }
 
 fn lapse(purse: &mut Purse, total: Fen) -> Verdict<Change> {
@@ -185,7 +273,7 @@ fn store(
     let group = state.get(&sums_key(id.tag));
     let group = group.map(|bytes| GroupSums::decode(&bytes).ok_or("the sums of payouts cannot be read"));
     let mut group = group.transpose()?.unwrap_or_default();
-    let own = purse.sums();
+    let own = purse.checked_sums().ok_or("the orders of this purse would exceed its credits")?;
     let others = group.sums.checked_sub(before.map(Purse::sums).unwrap_or_default());
     group.sums =
         others.and_then(|others| others.checked_add(own)).ok_or("the sums of payouts are damaged")?;

@@ -2,21 +2,26 @@
 //!
 //! ```text
 //!   purse     format 1 | release | lapsed 8 | requested 1 | listed 1 | place 8 | note | count 2 | orders
+//!             format 2 goes on: count 2 | numbers of corrected orders, 2 each | written off 1 | write-off, if so
 //!   release   build 16 | login | count 2 | credits | signature 64
 //!   credit    batch 2 | serial 6 | slot 2 | fen 4
 //!   order     fen 8 | by file 1 | made 8 | state 1: 1 open, 2 paid, 3 refused | concluded 8, 0 while open
-//!   note      kind 1: 0 none, 1 confirm, 2 blocked, 3 refused, 4 stopped | text
+//!   note      kind 1: 0 none, 1 confirm, 2 blocked, 3 refused, 4 stopped; in format 2 also 5 waiting,
+//!             6 failing, 7 postponed, 8 expired | text
 //!   text      length 2 | UTF-8; a login is a text
 //! ```
 //! The signature covers the release, so a payer need not trust the store about who is owed how much.
+//! A purse is written in format 1 unless it needs format 2, so that old logs replay to the same bytes.
 //!
 //! Invariants: credits are distinct packets. Only the last order can be open. Open and paid orders and the
 //! lapsed amount never exceed the credits. Bytes that break one of these do not decode.
 
 pub mod command;
 pub mod id;
+mod join;
 pub mod sums;
 pub(crate) mod wire;
+pub mod write_off;
 
 use std::collections::BTreeSet;
 
@@ -32,8 +37,10 @@ use world::text::one_line;
 use self::id::{OrderId, PurseId};
 use self::sums::Sums;
 use self::wire::{get_array, get_fen, get_flag, get_text, get_time, put_count, put_text};
+use self::write_off::WriteOff;
 
-pub const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 2;
+const FIRST_FORMAT: u8 = 1;
 const DOMAIN: &str = "hongbao/release";
 /// Maximum number of packets that are paid to one user in one event.
 pub const CREDITS_MAX: usize = 4_096;
@@ -179,6 +186,26 @@ pub enum NoteKind {
     Refused,
     /// The purse disagrees with its signature or with the back end, and a person has to look.
     Stopped,
+    /// The back end holds the open order, and has not decided.
+    Waiting,
+    /// The back end keeps giving no valid answer about the open order.
+    Failing,
+    /// Payers have put the payment off, as they do at a daily limit.
+    Postponed,
+    /// The back end had no record of the open order when no request for it could arrive any more.
+    Expired,
+}
+
+impl NoteKind {
+    /// Returns true if the back end has said that it holds the open order, and so may still pay it.
+    pub fn is_with_back_end(self) -> bool {
+        matches!(self, NoteKind::Waiting | NoteKind::Confirm)
+    }
+
+    /// Returns true if release 0.2.0 cannot read this kind.
+    fn needs_upgrade(self) -> bool {
+        matches!(self, NoteKind::Waiting | NoteKind::Failing | NoteKind::Postponed | NoteKind::Expired)
+    }
 }
 
 /// The reason why a purse's money has not been paid.
@@ -203,6 +230,10 @@ impl Note {
             Some(NoteKind::Blocked) => 2,
             Some(NoteKind::Refused) => 3,
             Some(NoteKind::Stopped) => 4,
+            Some(NoteKind::Waiting) => 5,
+            Some(NoteKind::Failing) => 6,
+            Some(NoteKind::Postponed) => 7,
+            Some(NoteKind::Expired) => 8,
         });
         put_text(bytes, note.map_or("", |note| &note.text));
     }
@@ -216,6 +247,10 @@ impl Note {
             2 => NoteKind::Blocked,
             3 => NoteKind::Refused,
             4 => NoteKind::Stopped,
+            5 => NoteKind::Waiting,
+            6 => NoteKind::Failing,
+            7 => NoteKind::Postponed,
+            8 => NoteKind::Expired,
             _ => return None,
         };
         Some(Some(Note { kind, text }))
@@ -227,6 +262,12 @@ pub struct Purse {
     pub release: Release,
     /// All orders so far, by their number.
     pub orders: Vec<Order>,
+    /// Numbers of the orders whose result a bank's later answer has changed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub corrected: BTreeSet<u16>,
+    /// Money that a lost cluster paid for packets which the restored books lack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub write_off: Option<WriteOff>,
     #[serde(rename = "lapsed_fen")]
     pub lapsed: Fen,
     /// True if the user or a treasurer has asked for the next order.
@@ -240,7 +281,16 @@ pub struct Purse {
 impl Purse {
     /// Creates a purse without orders.
     pub fn new(release: Release) -> Purse {
-        Purse { release, orders: Vec::new(), lapsed: Fen::ZERO, is_requested: false, note: None, place: None }
+        Purse {
+            release,
+            orders: Vec::new(),
+            corrected: BTreeSet::new(),
+            write_off: None,
+            lapsed: Fen::ZERO,
+            is_requested: false,
+            note: None,
+            place: None,
+        }
     }
 
     pub fn id(&self) -> PurseId {
@@ -256,6 +306,22 @@ impl Purse {
         Some((self.id().order(self.next_number() - 1), order))
     }
 
+    pub fn note_kind(&self) -> Option<NoteKind> {
+        self.note.as_ref().map(|note| note.kind)
+    }
+
+    /// Returns the part of the paid orders that no credit backs, and that is not set off against later ones.
+    pub fn unbacked(&self) -> Fen {
+        let credits = self.release.credits.iter().map(|credit| (credit.slot, credit.amount));
+        self.write_off.as_ref().map_or(Fen::ZERO, |write_off| write_off.unbacked(credits))
+    }
+
+    /// Returns true if finance has signed the credits, and the write-off if there is one.
+    pub fn is_signed_by(&self, key: &VerifyingKey) -> bool {
+        self.release.is_signed_by(key)
+            && self.write_off.iter().all(|write_off| write_off.is_signed_by(self.id(), key))
+    }
+
     pub fn sums(&self) -> Sums {
         self.checked_sums().expect("a purse spends no more than its credits")
     }
@@ -265,6 +331,7 @@ impl Purse {
         let in_state = |state| self.orders.iter().filter(move |order| order.state == state);
         let sending = money::sum(in_state(OrderState::Open).map(|order| order.amount))?;
         let paid = money::sum(in_state(OrderState::Paid).map(|order| order.amount))?;
+        let paid = paid.checked_sub(self.unbacked()).unwrap_or(Fen::ZERO);
         let released = self.release.total();
         let owed = released.checked_sub(money::sum([sending, paid, self.lapsed])?)?;
         let open_orders = in_state(OrderState::Open).count() as u64;
@@ -296,9 +363,19 @@ impl Purse {
         self.release.credits.iter().map(share).collect()
     }
 
+    /// Returns the oldest format that can hold this purse.
+    fn format(&self) -> u8 {
+        let has_new_note = self.note_kind().is_some_and(NoteKind::needs_upgrade);
+        if has_new_note || !self.corrected.is_empty() || self.write_off.is_some() {
+            FORMAT
+        } else {
+            FIRST_FORMAT
+        }
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
-        bytes.put_u8(FORMAT);
+        bytes.put_u8(self.format());
         self.release.write(&mut bytes);
         bytes.put_u64(self.lapsed.get());
         bytes.put_u8(self.is_requested.into());
@@ -307,11 +384,17 @@ impl Purse {
         Note::write(self.note.as_ref(), &mut bytes);
         put_count(&mut bytes, self.orders.len());
         self.orders.iter().for_each(|order| order.write(&mut bytes));
+        if self.format() == FORMAT {
+            put_count(&mut bytes, self.corrected.len());
+            self.corrected.iter().for_each(|number| bytes.put_u16(*number));
+            bytes.put_u8(self.write_off.is_some().into());
+            self.write_off.iter().for_each(|write_off| write_off.write(&mut bytes));
+        }
         bytes.into()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Purse> {
-        let mut bytes = bytes.strip_prefix(&[FORMAT])?;
+        let (&format, mut bytes) = bytes.split_first()?;
         let release = Release::read(&mut bytes)?;
         let lapsed = get_fen(&mut bytes)?;
         let is_requested = get_flag(&mut bytes)?;
@@ -323,10 +406,18 @@ impl Purse {
         if orders.iter().rev().skip(1).any(|order| order.state == OrderState::Open) {
             return None;
         }
+        let corrections = if format == FORMAT { bytes.try_get_u16().ok()? } else { 0 };
+        let numbers = (0..corrections).map(|_| bytes.try_get_u16().ok().filter(|number| *number < count));
+        let corrected = numbers.collect::<Option<BTreeSet<u16>>>()?;
+        let is_written_off = format == FORMAT && get_flag(&mut bytes)?;
+        let write_off = if is_written_off { Some(WriteOff::read(&mut bytes)?) } else { None };
         if !bytes.is_empty() {
             return None;
         }
-        let purse = Purse { release, orders, lapsed, is_requested, note, place };
+        let purse = Purse { release, orders, corrected, write_off, lapsed, is_requested, note, place };
+        if purse.format() != format {
+            return None;
+        }
         purse.checked_sums().map(|_| purse)
     }
 }

@@ -1,4 +1,6 @@
 //! Reads purses from the books, and sends commands about them.
+//!
+//! Invariant: no command is sent that a node of the cluster cannot read.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -9,11 +11,15 @@ use ticket::user::Login;
 
 use super::command::PurseCommand;
 use super::id::{PURSES, PurseId, sums_key};
-use super::purse::Purse;
+use super::purse::{Note, NoteKind, Purse};
 use super::sums::{GroupSums, Sums};
 use crate::bulk::Walk;
 use crate::keyspace;
 
+/// Key of the record which says that every node reads purses of format 2, and the commands that write them.
+pub const UPGRADED_KEY: &str = "hongbao/knows-corrections";
+pub const NOT_UPGRADED: &str =
+    "not all nodes run a version of hongbao that can correct payouts; upgrade and start them all first";
 const PURSES_PER_CALL: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,8 +65,45 @@ pub async fn sums(kv: &dyn Kv, build: BuildId) -> Result<Sums, StoreError> {
     total.ok_or_else(|| StoreError::Unreadable("the sums of payouts".to_owned()))
 }
 
+/// Returns true if no node runs release 0.2.0 or an earlier one.
+pub async fn is_upgraded(kv: &dyn Kv) -> Result<bool, KvError> {
+    Ok(kv.get(UPGRADED_KEY.as_bytes()).await?.is_some())
+}
+
 /// Executes commands, and returns their answers in order. Every command is safe to repeat.
 pub async fn execute(kv: &dyn Kv, commands: &[PurseCommand]) -> Vec<Result<Bytes, KvError>> {
+    if !commands.iter().any(PurseCommand::needs_upgrade) {
+        return send(kv, commands).await;
+    }
+    let readable = match is_upgraded(kv).await {
+        Ok(true) => Ok(commands.to_vec()),
+        Ok(false) => commands.iter().map(for_old_nodes).collect(),
+        Err(error) => Err(error),
+    };
+    match readable {
+        Ok(commands) => send(kv, &commands).await,
+        Err(error) => vec![Err(error); commands.len()],
+    }
+}
+
+/// Returns the command that has the effect which release 0.2.0 would have had.
+fn for_old_nodes(command: &PurseCommand) -> Result<PurseCommand, KvError> {
+    match command {
+        _ if !command.needs_upgrade() => Ok(command.clone()),
+        PurseCommand::Note { purse, orders, note: Some(note) } => {
+            let (orders, note) = match note.kind {
+                NoteKind::Waiting => (*orders, None),
+                NoteKind::Expired => (*orders, Some(Note::new(NoteKind::Blocked, &note.text))),
+                // This changes nothing, because no purse has so many orders.
+                _ => (u16::MAX, None),
+            };
+            Ok(PurseCommand::Note { purse: *purse, orders, note })
+        }
+        _ => Err(KvError::Refused(NOT_UPGRADED.to_owned())),
+    }
+}
+
+async fn send(kv: &dyn Kv, commands: &[PurseCommand]) -> Vec<Result<Bytes, KvError>> {
     let call = |command: &PurseCommand| {
         (data_group(&command.purse().to_bytes(), kv.data_groups()), command.encode())
     };

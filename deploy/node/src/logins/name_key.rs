@@ -20,7 +20,7 @@ use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
 use crate::files::slot_keys::Neighbours;
-use crate::peers::upgraded::{EDITIONS, MOVES, PURSES, VIEW_SUMS};
+use crate::peers::upgraded::{CORRECTIONS, EDITIONS, MOVES, PURSES, VIEW_SUMS};
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -46,6 +46,7 @@ impl FirstRecords {
             PURSES.register(&*kv, &others.connected),
             EDITIONS.register(&*kv, &others.connected),
             VIEW_SUMS.register(&*kv, &others.connected),
+            CORRECTIONS.register(&*kv, &others.connected),
             MOVES.register(&*kv, &others.connected)
         );
     }
@@ -69,7 +70,8 @@ impl FirstRecords {
         let absent = [SESSIONS_KEY, NAME_KEY, PLACEMENT_KEY].map(|key| records::unchanged(key, None));
         let sessions = records::put(SESSIONS_KEY, &self.sessions);
         let name_key = records::put(NAME_KEY, &self.name_key_record());
-        let mut writes = vec![sessions, name_key, PURSES.put(), EDITIONS.put(), VIEW_SUMS.put(), MOVES.put()];
+        let mut writes = vec![sessions, name_key];
+        writes.extend([PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS].map(|feature| feature.put()));
         writes.extend(self.placement.iter().map(|placement| records::put(PLACEMENT_KEY, placement)));
         records::write(kv, absent.into(), writes).await?;
         Ok(())

@@ -54,6 +54,13 @@ pub(crate) const MOVES: Feature = Feature {
     is_known: |report| report.knows_placement,
 };
 
+/// The commands and records that correct payouts. Openers and payers read purses and mandates too.
+pub(crate) const CORRECTIONS: Feature = Feature {
+    key: payment::payout::store::UPGRADED_KEY,
+    is_for_voters_only: false,
+    is_known: |report| report.knows_corrections,
+};
+
 /// Each node's word on whether it knows a feature; `None` if it does not answer.
 pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
 

@@ -7,6 +7,9 @@
 //!   13 note       purse 15 | orders 2 | note                  the reason why nothing moves, or none
 //!   14 request    purse 15 | number 2                         the user or a treasurer asks for this order now
 //!   15 lapse      purse 15 | fen 8                            the lapsed total, which leaves nothing owed
+//!   19 reduce     purse 15 | number 2 | fen 8                 a smaller order in place of the open one
+//!   20 correct    purse 15 | number 2 | concluded 8 | time 8 | as in conclude
+//!   21 recover    a whole purse                               an image from before a restore, which is joined
 //! ```
 //! The numbers continue those of `books/command.rs`. Release and note are drawn in `purse.rs`.
 //!
@@ -18,7 +21,7 @@ use world::UnixMs;
 
 use super::id::{OrderId, PURSE_ID_LEN, PurseId};
 use super::wire::{get_array, get_fen, get_flag, get_text, get_time, put_text};
-use super::{NOTE_BYTES_MAX, Note, NoteKind, Release};
+use super::{NOTE_BYTES_MAX, Note, NoteKind, Purse, Release};
 
 const RELEASE: u8 = 10;
 const ORDER: u8 = 11;
@@ -26,6 +29,9 @@ const CONCLUDE: u8 = 12;
 const NOTE: u8 = 13;
 const REQUEST: u8 = 14;
 const LAPSE: u8 = 15;
+const REDUCE: u8 = 19;
+const CORRECT: u8 = 20;
+const RECOVER: u8 = 21;
 
 const PAID: u8 = 1;
 const REFUSED: u8 = 2;
@@ -65,19 +71,45 @@ pub enum PurseCommand {
         purse: PurseId,
         total: Fen,
     },
+    /// Replaces a payer's open order by a smaller one with the same id, so that at most one of them is paid.
+    Reduce {
+        id: OrderId,
+        amount: Fen,
+    },
+    /// Reverses the result that an order got at `concluded_ms`. `at` is later, so a delayed copy fits no more.
+    Correct {
+        id: OrderId,
+        concluded_ms: UnixMs,
+        conclusion: Conclusion,
+        at: UnixMs,
+    },
+    /// Adds what this image of the purse has and the restored books lack, except credits.
+    Recover(Box<Purse>),
 }
 
 impl PurseCommand {
     /// Returns true if these bytes are meant as a command about a purse.
     pub fn is_meant(command: &[u8]) -> bool {
-        matches!(command.first(), Some(RELEASE..=LAPSE))
+        matches!(command.first(), Some(RELEASE..=LAPSE | REDUCE..=RECOVER))
+    }
+
+    /// Returns true if release 0.2.0 cannot read this command.
+    pub fn needs_upgrade(&self) -> bool {
+        match self {
+            PurseCommand::Reduce { .. } | PurseCommand::Correct { .. } | PurseCommand::Recover(_) => true,
+            PurseCommand::Note { note: Some(note), .. } => note.kind.needs_upgrade(),
+            _ => false,
+        }
     }
 
     pub fn purse(&self) -> PurseId {
         match self {
             PurseCommand::Release(release) => release.purse(),
+            PurseCommand::Recover(image) => image.id(),
             PurseCommand::Order { id, .. }
             | PurseCommand::Conclude { id, .. }
+            | PurseCommand::Reduce { id, .. }
+            | PurseCommand::Correct { id, .. }
             | PurseCommand::Request(id) => id.purse,
             PurseCommand::Note { purse, .. } | PurseCommand::Lapse { purse, .. } => *purse,
         }
@@ -111,6 +143,20 @@ impl PurseCommand {
                 Note::write(note.as_ref(), &mut bytes);
             }
             PurseCommand::Request(id) => begin(REQUEST, *id),
+            PurseCommand::Recover(image) => {
+                bytes.put_u8(RECOVER);
+                bytes.put_slice(&image.encode());
+            }
+            PurseCommand::Reduce { id, amount } => {
+                begin(REDUCE, *id);
+                bytes.put_u64(amount.get());
+            }
+            PurseCommand::Correct { id, concluded_ms, conclusion, at } => {
+                begin(CORRECT, *id);
+                bytes.put_u64(concluded_ms.0);
+                bytes.put_u64(at.0);
+                conclusion.write(&mut bytes);
+            }
             PurseCommand::Lapse { purse, total } => {
                 bytes.put_u8(LAPSE);
                 bytes.put_slice(&purse.to_bytes());
@@ -123,6 +169,9 @@ impl PurseCommand {
     pub fn decode(command: &[u8]) -> Option<PurseCommand> {
         let mut bytes = command;
         let kind = bytes.try_get_u8().ok()?;
+        if kind == RECOVER {
+            return Purse::decode(bytes).map(Box::new).map(PurseCommand::Recover);
+        }
         if kind == RELEASE {
             let release = Release::read(&mut bytes)?;
             return bytes.is_empty().then_some(PurseCommand::Release(release));
@@ -145,6 +194,16 @@ impl PurseCommand {
             }
             REQUEST => PurseCommand::Request(purse.order(bytes.try_get_u16().ok()?)),
             LAPSE => PurseCommand::Lapse { purse, total: get_fen(&mut bytes)? },
+            REDUCE => PurseCommand::Reduce {
+                id: purse.order(bytes.try_get_u16().ok()?),
+                amount: get_fen(&mut bytes)?,
+            },
+            CORRECT => PurseCommand::Correct {
+                id: purse.order(bytes.try_get_u16().ok()?),
+                concluded_ms: get_time(&mut bytes)?,
+                at: get_time(&mut bytes)?,
+                conclusion: Conclusion::read(&mut bytes)?,
+            },
             _ => return None,
         };
         bytes.is_empty().then_some(command)

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   order id    "hb" | tag, 8 hex digits | holder, 18 base32 digits | number, 4 hex digits
+//!   short form  "h" | in 21 base36 digits: the tag's first byte, the holder, and 12 bits of the number
 //!
 //!   key                                       partition      value
 //!   hongbao/purse/  tag 4 | holder 11         tag | holder   Purse
@@ -32,6 +33,11 @@ pub const SUMS: &[u8] = b"hongbao/out/";
 
 pub const ORDER_ID_PREFIX: &str = "hb";
 pub const ORDER_ID_LEN: usize = 32;
+pub const SHORT_ID_PREFIX: char = 'h';
+pub const SHORT_ID_LEN: usize = 22;
+const SHORT_RADIX: u32 = 36;
+/// Bits that hold the number of any order of a purse.
+const NUMBER_BITS: u32 = 12;
 const HOLDER_LEN: usize = 11;
 const HOLDER_DIGITS: usize = 18;
 const TAG_DIGITS: usize = 8;
@@ -100,6 +106,34 @@ pub struct OrderId {
     pub number: u16,
 }
 
+impl OrderId {
+    /// Returns the form for banks whose references are too short for an id.
+    pub fn short(self) -> String {
+        let bytes = self.purse.tag[..1].iter().chain(&self.purse.holder);
+        let purse = bytes.fold(0, |value, byte| (value << u8::BITS) | u128::from(*byte));
+        let mut value = (purse << NUMBER_BITS) | u128::from(self.number);
+        let mut text = [SHORT_ID_PREFIX; SHORT_ID_LEN];
+        for digit in text[1..].iter_mut().rev() {
+            let rest = (value % u128::from(SHORT_RADIX)) as u32;
+            *digit = char::from_digit(rest, SHORT_RADIX).expect("a rest is below the radix");
+            value /= u128::from(SHORT_RADIX);
+        }
+        text.iter().collect()
+    }
+
+    /// Reads the short form of one of this build's ids, in any letter case.
+    pub fn from_short(text: &str, build: BuildId) -> Option<OrderId> {
+        if text.len() != SHORT_ID_LEN {
+            return None;
+        }
+        let value = u128::from_str_radix(text.get(1..)?, SHORT_RADIX).ok()?;
+        let number = u16::try_from(value % (1 << NUMBER_BITS)).ok()?;
+        let holder = *(value >> NUMBER_BITS).to_be_bytes().last_chunk::<HOLDER_LEN>()?;
+        let id = PurseId { tag: build.tag(), holder }.order(number);
+        id.short().eq_ignore_ascii_case(text).then_some(id)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not an order id, which has {ORDER_ID_LEN} letters and digits and begins with \"{ORDER_ID_PREFIX}\""
@@ -148,6 +182,14 @@ mod tests {
         assert_eq!(id.to_string(), "hb010101016t25f432ipimpqr83k0102");
         assert_eq!(id.to_string().len(), ORDER_ID_LEN);
         assert_eq!(id.to_string().parse(), Ok(id));
+    }
+
+    #[test]
+    fn the_short_form_is_frozen_and_names_the_order_only_in_its_build() {
+        assert_eq!(order(1, "ada", 258).short(), "h045flno26d53gr81yet4y");
+        let last = order(0xff, "ada", 4_095);
+        assert_eq!(OrderId::from_short(&last.short().to_uppercase(), BuildId([0xff; 16])), Some(last));
+        assert_eq!(OrderId::from_short(&last.short(), BuildId([1; 16])), None);
     }
 
     #[test]

@@ -45,6 +45,25 @@ fn the_bytes_of_a_purse_are_frozen() {
 }
 
 #[test]
+fn the_second_format_adds_to_the_bytes_of_the_first() {
+    let corrected = Purse { corrected: [1].into(), ..sample() };
+    let stored = [&[2][..], &sample().encode()[1..], &[0, 1, 0, 1, 0]].concat();
+    assert_eq!(corrected.encode(), stored);
+    assert_eq!(Purse::decode(&stored), Some(corrected));
+    for (kind, note) in [
+        (NoteKind::Waiting, "050003776879"),
+        (NoteKind::Failing, "060003776879"),
+        (NoteKind::Postponed, "070003776879"),
+        (NoteKind::Expired, "080003776879"),
+    ] {
+        let noted = Purse { note: Some(Note::new(kind, "why")), ..sample() };
+        let rest = HEXLOWER.encode(&sample().encode()[1..]).replace("020003776879", note);
+        assert_eq!(HEXLOWER.encode(&noted.encode()), format!("02{rest}000000"));
+        assert_eq!(Purse::decode(&noted.encode()), Some(noted));
+    }
+}
+
+#[test]
 fn the_bytes_of_sums_are_frozen() {
     let sums = GroupSums { sums: sample().sums(), next_place: 4 };
     let fields = [200, 10, 50, 120, 20, 1, 1, 4].map(u64::to_be_bytes);
@@ -79,6 +98,12 @@ fn the_bytes_of_commands_are_frozen() {
         ),
         (PurseCommand::Note { purse, orders: 2, note }, "note", "00020100026162"),
         (PurseCommand::Request(id), "request", "0002"),
+        (PurseCommand::Reduce { id, amount }, "reduce", "00020000000000000006"),
+        (
+            PurseCommand::Correct { id, concluded_ms: UnixMs(4), conclusion: Conclusion::Paid(amount), at },
+            "correct",
+            "000200000000000000040000000000000005010000000000000006",
+        ),
         (PurseCommand::Lapse { purse, total: amount }, "lapse", "0000000000000006"),
     ] {
         let encoded = command.encode();
@@ -135,6 +160,26 @@ fn the_oldest_packets_are_paid_first_and_the_newest_lapse_first() {
     let shares: Vec<[u64; 4]> =
         shares.map(|(_, it)| [it.paid, it.sending, it.owed, it.lapsed].map(Fen::get)).collect();
     assert_eq!(shares, [[100, 0, 0, 0], [20, 40, 0, 0], [0, 10, 10, 20]]);
+}
+
+#[test]
+fn images_of_a_purse_join_to_its_latest_state_in_any_order() {
+    let with = |orders: &[Order]| Purse { orders: orders.to_vec(), ..Purse::new(release(7, &[100])) };
+    let returned = Order { concluded_ms: Some(UnixMs(3)), ..order(60, OrderState::Refused) };
+    let history = [
+        with(&[]),
+        with(&[order(100, OrderState::Open)]),
+        with(&[order(60, OrderState::Open)]),
+        with(&[order(60, OrderState::Paid)]),
+        Purse { corrected: [0].into(), ..with(&[returned]) },
+        Purse { corrected: [0].into(), lapsed: Fen::new(100), ..with(&[returned]) },
+    ];
+    for (age, earlier) in history.iter().enumerate() {
+        for later in &history[age..] {
+            assert_eq!(&earlier.joined(later), later);
+            assert_eq!(&later.joined(earlier), later);
+        }
+    }
 }
 
 #[test]

@@ -9,8 +9,12 @@
 //!   note               payer
 //!   request            opener    needs none
 //!   lapse                        lapse
+//!   reduce                       close
+//!   correct                      import
+//!   recover                      catch-up
 //! ```
-//! Invariant: no node can release money, make an order for a file, or let money lapse.
+//! Invariant: no node can release money, make an order for a file, close an order, correct a result, or let
+//! money lapse.
 
 use payment::payout::command::PurseCommand;
 use payment::payout::mandate::Scope;
@@ -46,6 +50,11 @@ fn row(command: &PurseCommand) -> (&'static str, &'static [NodeRole], Treasurers
         PurseCommand::Note { .. } => ("change the note of a purse", &[Payer], Never),
         PurseCommand::Request(_) => ("ask for a payment", &[Opener], Always),
         PurseCommand::Lapse { .. } => ("let money lapse", &[], Granted(&[Scope::Lapse], "payout lapse")),
+        PurseCommand::Recover(_) => ("recover orders", &[], Granted(&[Scope::CatchUp], "money catch-up")),
+        PurseCommand::Reduce { .. } => ("close an order", &[], Granted(&[Scope::Close], "payout close")),
+        PurseCommand::Correct { .. } => {
+            ("correct a result", &[], Granted(&[Scope::Import], "payout import --correct"))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use kvsvr::wire::native::Op as RawOp;
 use payment::payout::command::Conclusion;
 use payment::payout::id::PurseId;
 use payment::payout::mandate::mandate_key;
-use payment::payout::purse::{Credit, Release};
+use payment::payout::purse::{Credit, Purse, Release};
 use ticket::control::FORMAT;
 use ticket::id::PacketId;
 use ticket::money::Fen;
@@ -13,26 +13,31 @@ use super::*;
 use crate::payouts::testing::{BUILD, finance};
 
 const OTHER_BUILD: BuildId = BuildId([2; 16]);
-const SCOPES: [Scope; 4] = [Scope::Release, Scope::Export, Scope::Import, Scope::Lapse];
+const SCOPES: [Scope; 6] =
+    [Scope::Close, Scope::CatchUp, Scope::Release, Scope::Export, Scope::Import, Scope::Lapse];
 
 fn packet() -> PacketId {
     PacketId { build_tag: BUILD.tag(), ..PacketId::from_bytes([0; 12]) }
 }
 
 /// Returns one command of each kind about a purse of [`BUILD`].
-fn commands() -> [(&'static str, PurseCommand); 7] {
+fn commands() -> [(&'static str, PurseCommand); 10] {
     let login = "ada".parse().expect("a login");
     let purse = PurseId::of(BUILD, &login);
     let id = purse.order(0);
     let amount = Fen::new(5);
     let at = UnixMs(1);
     let credits = vec![Credit { packet: packet(), slot: SlotNo(0), amount }];
+    let release = Release::sign(BUILD, login, credits, &finance());
     [
-        ("release", PurseCommand::Release(Release::sign(BUILD, login, credits, &finance()))),
+        ("release", PurseCommand::Release(release.clone())),
         ("order", PurseCommand::Order { id, amount, by_file: false, at }),
         ("file order", PurseCommand::Order { id, amount, by_file: true, at }),
         ("conclude", PurseCommand::Conclude { id, conclusion: Conclusion::Paid(amount), at }),
         ("note", PurseCommand::Note { purse, orders: 0, note: None }),
+        ("reduce", PurseCommand::Reduce { id, amount }),
+        ("correct", PurseCommand::Correct { id, concluded_ms: at, conclusion: Conclusion::Paid(amount), at }),
+        ("recover", PurseCommand::Recover(Box::new(Purse::new(release)))),
         ("request", PurseCommand::Request(id)),
         ("lapse", PurseCommand::Lapse { purse, total: amount }),
     ]
@@ -74,7 +79,9 @@ fn each_grant_allows_a_treasurer_the_commands_of_its_scope() {
     let with = |scope| allowed(&person(Treasurer), &[(BUILD, scope)]);
     assert_eq!(with(Scope::Release), ["release", "request"]);
     assert_eq!(with(Scope::Export), ["file order", "request"]);
-    assert_eq!(with(Scope::Import), ["file order", "conclude", "request"]);
+    assert_eq!(with(Scope::Import), ["file order", "conclude", "correct", "request"]);
+    assert_eq!(with(Scope::Close), ["reduce", "request"]);
+    assert_eq!(with(Scope::CatchUp), ["recover", "request"]);
     assert_eq!(with(Scope::Lapse), ["request", "lapse"]);
 }
 
@@ -123,6 +130,7 @@ fn a_payer_writes_a_readable_lease_and_no_other_record() {
         day: 0,
         reserved: Fen::ZERO,
         trouble: None,
+        took_ms: None,
     };
     let lease: Bytes = encode(&lease).into();
     let payer = node("a1", [Payer]);
