@@ -167,13 +167,29 @@ groups:
           summary: "{{ $labels.instance }} restarted its service for etcd clients; see its log"
           runbook: docs/reference/metrics.md#the-node
 
+      - alert: ZoneIsLost
+        expr: max by (of) (hongbao_zone_lost) == 1
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: 'Zone {{ $labels.of }} is lost; send its users elsewhere, and run `hongbao zone failover {{ $labels.of }}`'
+          runbook: docs/operating/on-call.md#a-zone-is-lost
+
+      - alert: ZoneIsDegraded
+        expr: max by (of) (hongbao_zone_degraded) == 1
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: 'Zone {{ $labels.of }} is degraded; `hongbao zone list` says what it cannot do'
+          runbook: docs/operating/on-call.md#a-node-is-down
+
       - alert: NodeIsDown
         expr: up{job="hongbao"} == 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: '{{ $labels.instance }} does not answer'
-          runbook: docs/operating/on-call.md#a-zone-is-lost
+          runbook: docs/operating/on-call.md#a-node-is-down
 
       - alert: NodeKeepsRestarting
         # Such a node is never down for long enough to fire NodeIsDown. Maintenance restarts it once or twice.
@@ -189,7 +205,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: '{{ $labels.instance }} is running but not serving; `hongbao status` says what it waits for'
-          runbook: docs/operating/on-call.md#a-zone-is-lost
+          runbook: docs/operating/on-call.md#a-node-is-down
 
       - alert: QuorumIsLost
         expr: max(hongbao_serving) == 0

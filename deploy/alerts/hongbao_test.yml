@@ -24,6 +24,8 @@ tests:
       - { series: 'hongbao_control_restarts_total{instance="a1"}', values: '0x30 1x10' }
       - { series: 'up{job="hongbao",instance="c1"}', values: '0x40' }
       - { series: 'hongbao_serving{instance="a1"}', values: '0x40' }
+      - { series: 'hongbao_zone_lost{of="c"}', values: '1x40' }
+      - { series: 'hongbao_zone_degraded{of="a"}', values: '1x40' }
       - { series: 'hongbao_groups_without_vote{instance="a1"}', values: '1x40' }
       - { series: 'hongbao_wall_clock_ahead_seconds{instance="a1"}', values: '-3600x40' }
       - { series: 'hongbao_certificate_expires_seconds{instance="a1"}', values: '86400x40' }
@@ -44,6 +46,8 @@ tests:
           - { labels: '{alertname="ForgedOpenings"}', value: 1 }
           - { labels: '{alertname="Panics"}', value: 1 }
           - { labels: '{alertname="EtcdServiceRestarts"}', value: 1 }
+          - { labels: '{alertname="ZoneIsLost"}', value: 1 }
+          - { labels: '{alertname="ZoneIsDegraded"}', value: 1 }
           - { labels: '{alertname="NodeIsDown"}', value: 1 }
           - { labels: '{alertname="NodeDoesNotServe"}', value: 1 }
           - { labels: '{alertname="QuorumIsLost"}', value: 1 }
@@ -89,6 +93,8 @@ tests:
       - { series: hongbao_panics_total, values: '0x40' }
       - { series: 'up{job="hongbao",instance="c1"}', values: '1x40' }
       - { series: 'hongbao_serving{instance="a1"}', values: '1x20 0 1x20' }
+      - { series: 'hongbao_zone_lost{of="a"}', values: '0x20 1 0x20' }
+      - { series: 'hongbao_zone_degraded{of="b"}', values: '0x20 1 0x20' }
       - { series: 'hongbao_groups_without_vote{instance="a1"}', values: '0x40' }
       - { series: 'hongbao_wall_clock_ahead_seconds{instance="a1"}', values: '0.02x40' }
       - { series: 'hongbao_certificate_expires_seconds{instance="a1"}', values: '31536000x40' }

@@ -3,12 +3,19 @@
 use std::fs;
 use std::path::Path;
 
+use serde_json::Value;
+use tests::event::{ORDER, build};
+use tests::payouts::{close_and_release, succeed};
 use tests::{DevCluster, eventually, hongbao, path};
 
 /// Returns the checks that are not passed, each as `verdict check: detail`. Disks and limits are this machine's own.
 fn complaints(cluster: &DevCluster, more: &str, code: i32) -> Vec<String> {
     let told = cluster.run(&format!("doctor{more} -o json")).expect(code).json();
     assert_eq!(told["ready"], code == 0);
+    complaints_in(&told)
+}
+
+fn complaints_in(told: &Value) -> Vec<String> {
     let lines = told["checks"].as_array().expect("checks").iter();
     let lines =
         lines.map(|line| ["verdict", "check", "detail"].map(|field| line[field].as_str().expect("text")));
@@ -71,14 +78,83 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
 }
 
 #[test]
-fn status_and_doctor_show_the_commit_and_the_formats_that_version_prints() {
+fn status_shows_the_commit_and_doctor_also_the_formats_that_version_prints() {
     let version = hongbao(&["--version"]).says(0, &["commit", "store ", "ticket file "]).out;
     let (release, formats) = version.trim().split_once(", formats: ").expect("both parts in one line");
     assert_eq!(hongbao(&["-V"]).expect(0).out.trim(), release);
 
     let cluster = DevCluster::up();
-    cluster.run("status").says(0, &[&format!("a1, b1, c1: {}", version.trim())]);
+    let status = cluster.run("status").says(0, &[&format!("a1, b1, c1: {release}")]).out;
+    assert!(!status.contains("formats"), "{status}");
+    assert!(cluster.json("status")["nodes"][0]["report"]["program"]["formats"]["store"].is_u64());
     let checks = cluster.json("doctor")["checks"].to_string();
     assert!(checks.contains(&release.replace("hongbao", "all run")), "{checks}");
     assert!(checks.contains(&format!("all write {formats}")), "{checks}");
+}
+
+/// Waits until `doctor` finds nothing but a dev cluster's unwrapped keys. `more` are further options.
+fn await_green(cluster: &DevCluster, state: &str, more: &str) {
+    eventually(&format!("doctor is green {state}"), || {
+        let ran = cluster.run(&format!("doctor{more} -o json"));
+        let mut found = complaints_in(&ran.json());
+        found.retain(|line| !line.starts_with("warn wrapping"));
+        eprintln!("{state}: {found:?}");
+        (ran.code == 0 && found.is_empty()).then_some(())
+    });
+}
+
+fn push(cluster: &DevCluster, build: &Path) {
+    cluster.types("deploy keys --build BUILD", build).expect(0);
+    succeed(cluster, "deploy push --build BUILD", build);
+}
+
+/// Stops a cluster, and starts another from its snapshot.
+fn restore(old: &DevCluster) -> DevCluster {
+    let snapshot = format!("{}/money.snapshot", old.dir());
+    let described = format!("{}/cluster.toml", old.dir());
+    old.run(&format!("money snapshot save {snapshot}")).expect(0);
+    old.run("dev down").expect(0);
+    let dir = tempfile::tempdir().expect("tempdir");
+    hongbao(&["money", "snapshot", "restore", &snapshot, "--dir", path(dir.path()), "--cluster", &described])
+        .expect(0);
+    DevCluster::up_in(dir, &[])
+}
+
+#[test]
+#[ignore = "long: two events and a restore"]
+fn the_doctor_is_green_in_every_healthy_state_of_an_events_life() {
+    let mut first = DevCluster::up();
+    let original = build(Path::new(first.dir()), "gala", ORDER, 1, &["early", "late"], &[]);
+    push(&first, &original);
+    await_green(&first, "before the event", &format!(" --build {}", path(&original)));
+    first.begin(&original, 600);
+    first.win_and_open("a1", "b1", &first.user(1));
+    await_green(&first, "during a slot", "");
+
+    let budget = original.with_extension("csv");
+    let joined = "2,2,Bluefin Tea,ESC-2,logo,100,200.00,0.50,5.00,lucky,,2016-01-26\n";
+    fs::write(&budget, fs::read_to_string(&budget).expect("readable") + joined).expect("written");
+    let gala = original.with_file_name("amended");
+    let amend = format!("deploy amend --build BUILD --budget {} --out {} --yes", path(&budget), path(&gala));
+    first.types(&amend, &original).expect(0);
+    await_green(&first, "after an amendment", "");
+    await_green(&first, "with the amended directory", &format!(" --build {}", path(&gala)));
+
+    first.add_node("a2 --storage");
+    first.run("kv rebalance --yes").expect(0);
+    await_green(&first, "after a rebalance", "");
+
+    let cluster = restore(&first);
+    push(&cluster, &gala);
+    check(&complaints_in(&cluster.run("doctor -o json").json()), &["warn restore: gala"]);
+    succeed(&cluster, "money catch-up --build BUILD --yes", &gala);
+    cluster.run("resume --yes --event gala").expect(0);
+    await_green(&cluster, "after a restore", "");
+
+    close_and_release(&cluster, &gala);
+    await_green(&cluster, "after the close", "");
+    cluster.begin(&cluster.build("finale", &[]), 600);
+    await_green(&cluster, "with a past event", "");
+    succeed(&cluster, "refund run --build BUILD --yes", &gala);
+    await_green(&cluster, "after the refund of a past event", "");
 }

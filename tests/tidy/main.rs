@@ -147,6 +147,7 @@ const PURE: &[&str] = &[
     "deploy/judge/src/oracles",
     "deploy/monitor/src/live/model",
     "deploy/admin/src/cluster/failover",
+    "deploy/admin/src/cluster/health",
     "deploy/admin/src/cluster/placement",
     "deploy/node/src/process/listeners.rs",
     "deploy/node/src/event/steer",

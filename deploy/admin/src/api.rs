@@ -5,6 +5,7 @@ pub mod activity;
 pub mod history;
 pub mod program;
 mod resources;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,9 +21,13 @@ use ticket::login::IssuerSettings;
 use ticket::manifest::Manifest;
 use ticket::money::{self, Fen};
 use ticket::sessions::{SessionKey, SessionRecord};
-use world::{Epoch, NodeId, UnixMs, ZoneId};
+use world::{NodeId, UnixMs, ZoneId};
 
 pub use self::resources::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
+pub use self::zones::{
+    DrainReport, DrainRequest, Duty, GroupMove, Judgement, ZoneHealth, ZoneOutcome, ZoneReport, ZoneRequest,
+    ZonesReport,
+};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupReport {
@@ -43,6 +48,9 @@ pub struct GroupReport {
     pub is_moving: bool,
 }
 
+/// The `waiting_for` of a node that cannot write its journal of issue. Commands compare this text.
+pub const DISK_SPACE: &str =
+    "free space: its disk is full. Free some before you restart it, or its journal of issue loses entries";
 /// The `waiting_for` of a node that was down when the event's files were pushed. Commands compare this text.
 pub const EVENT_FILES: &str = "the event's files: repeat `hongbao deploy push`";
 
@@ -92,6 +100,9 @@ pub struct NodeReport {
     /// True if the node follows groups that move.
     #[serde(default)]
     pub knows_placement: bool,
+    /// True if the node knows the commands and records that correct payouts.
+    #[serde(default)]
+    pub knows_corrections: bool,
     /// The numbers of data groups and of partitions, which a node that holds only some cannot be asked to count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_counts: Option<[u32; 2]>,
@@ -144,72 +155,6 @@ pub struct MachineReport {
 #[serde(deny_unknown_fields)]
 pub struct RevokeRequest {
     pub certificates: BTreeMap<Digest, Revocation>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ZoneReport {
-    pub zone: ZoneId,
-    pub state: String,
-    /// Incremented by every operation.
-    pub epoch: Epoch,
-    pub reason: String,
-    pub at_ms: UnixMs,
-    pub serving: bool,
-    #[serde(default)]
-    pub drained: bool,
-    pub nodes: Vec<NodeId>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ZonesReport {
-    pub zones: Vec<ZoneReport>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ZoneRequest {
-    pub reason: String,
-    #[serde(default)]
-    pub dry_run: bool,
-    #[serde(default)]
-    pub force: bool,
-    /// Id generated once per command and kept across retries. Without it, a retry reports no change.
-    pub operation: Option<String>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DrainRequest {
-    /// True to hand leaderships over, false to take them back.
-    pub drain: bool,
-    pub reason: String,
-    #[serde(default)]
-    pub dry_run: bool,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DrainReport {
-    pub node: NodeId,
-    pub drained: bool,
-    pub moved: Vec<GroupMove>,
-    pub left: Vec<String>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GroupMove {
-    pub name: String,
-    pub to: NodeId,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ZoneOutcome {
-    pub zone: ZoneId,
-    pub state: String,
-    pub epoch: Epoch,
-    /// False if the zone was already in this state, and for a dry run.
-    pub changed: bool,
-    /// Maximum number of the running slot's packets held by the zone's silent nodes; `None` if unknown.
-    pub frozen_packets: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,6 +1,8 @@
 //! The shape of a cluster, and the steps that change it: zones, nodes, Raft members and the placement of groups.
 
+pub mod discovery;
 pub mod failover;
+pub mod health;
 pub mod membership;
 pub mod moves;
 pub mod nodes;

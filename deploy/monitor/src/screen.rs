@@ -2,6 +2,7 @@
 //!
 //! Problems come last, so that they stay visible in a window that is too short.
 
+use admin::api::ZoneHealth;
 use admin::text::local_time;
 use shell::output::table;
 use ticket::money::yuan;
@@ -98,14 +99,13 @@ fn zones(picture: &Picture) -> String {
 }
 
 fn zone_state(zone: &ZoneView) -> String {
-    let state = match zone.state {
-        ZoneState::Unknown => "loading",
-        ZoneState::Serving => "serving",
-        ZoneState::Partial => "PARTLY SERVING",
-        ZoneState::Waiting => "NOT SERVING",
-        ZoneState::CutOff => "CUT OFF",
-        ZoneState::Unseen => "NOT REACHED FROM HERE",
-        ZoneState::Lost => "DOWN",
+    let state = match (zone.health(), zone.state) {
+        (Some(ZoneHealth::Serving), _) => "serving",
+        (Some(ZoneHealth::Degraded), _) => "DEGRADED",
+        (Some(ZoneHealth::Lost), ZoneState::CutOff) => "LOST, CUT OFF",
+        (Some(ZoneHealth::Lost), _) => "LOST",
+        (None, ZoneState::Unseen) => "NOT REACHED FROM HERE",
+        (None, _) => "loading",
     };
     let words =
         [Some(state), zone.is_failed_over.then_some("failed over"), zone.is_drained.then_some("drained")];
@@ -173,7 +173,7 @@ mod tests {
         scene.pass(10, &["a1", "c1"]);
         let screen = show(&scene.picture());
         for expected in
-            ["DOWN", "a-b DOWN", "\n    hongbao zone failover b", "queue     [STALE, 10 s old] 7 opens"]
+            ["LOST", "a-b DOWN", "\n    hongbao zone failover b", "queue     [STALE, 10 s old] 7 opens"]
         {
             assert!(screen.contains(expected), "{expected:?} is not in\n{screen}");
         }

@@ -3,17 +3,19 @@
 //! The nodes of a failed zone keep what they claimed and claim nothing more. The other zones claim the
 //! packets that fall due.
 //!
-//! Invariant: at most one zone is failed over at a time; nothing here ever moves a claim.
+//! Invariants: a lost zone can be failed over whenever the other two vote. Any other zone can only while the
+//! other two issue packets. Nothing here ever moves a claim.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use access::records::Versioned;
-use ticket::control::{EventRecord, FORMAT, SlotWindow, ZoneRecord, ZoneState};
+use ticket::control::{EventRecord, FORMAT, ZoneRecord, ZoneState};
 use ticket::id::FileNo;
 use ticket::manifest::Roster;
 use world::{NodeId, UnixMs, ZoneId};
 
-use crate::api::ZoneRequest;
+use super::health::Judgements;
+use crate::api::{Duty, ZoneHealth, ZoneRequest};
 use crate::error::{ErrorKind, OpError};
 
 /// Number of operation ids that a zone's record keeps. An older retry is treated as a new command.
@@ -21,8 +23,6 @@ const OPERATIONS_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// True if the node answered and serves, and its disk votes in every group.
-    pub serving: bool,
     pub waiting_for: Option<String>,
     pub verified: Vec<FileNo>,
 }
@@ -32,6 +32,8 @@ pub struct View {
     pub zones: BTreeMap<ZoneId, Versioned<ZoneRecord>>,
     pub event: Option<EventRecord>,
     pub roster: Option<Roster>,
+    pub health: Judgements,
+    /// The nodes that answered.
     pub nodes: BTreeMap<NodeId, NodeView>,
     pub now: UnixMs,
 }
@@ -44,6 +46,8 @@ pub struct Operation {
     pub unchanged: BTreeMap<ZoneId, i64>,
     /// True if the zone is already in the wanted state; `record` is then its current record.
     pub is_done: bool,
+    /// Troubles that do not stop the failover of a lost zone.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,7 +59,9 @@ pub enum Guard {
          anyway"
     )]
     Serves(ZoneId),
-    #[error("zone {open} is already failed over, and only one zone can be at a time; restore {open} first")]
+    #[error(
+        "zone {open} is already failed over, so only one zone would issue packets; run `hongbao zone restore {open}`"
+    )]
     AnotherOpen { open: ZoneId },
     /// A delayed retry of a command that ran before other operations on the zone.
     #[error("this command already ran, and another has changed zone {0} since; nothing was changed")]
@@ -63,12 +69,12 @@ pub enum Guard {
     #[error("cannot fail zone {zone} over: both other zones must serve, and only {healthy} of them do{why}")]
     TooFewHealthy { zone: ZoneId, healthy: usize, why: String },
     #[error(
-        "{missing} files of slot {slot} are not verified on the nodes that would take them over (first: \
-         file {file} on {node}); repeat `hongbao deploy push`"
+        "{missing} files of slot {slot} are not verified on any node that answers in the other zones (first: \
+         file {file}); start the nodes that are down, and repeat `hongbao deploy push`"
     )]
-    CopiesUnverified { slot: String, missing: usize, file: FileNo, node: NodeId },
+    CopiesUnverified { slot: String, missing: usize, file: FileNo },
     #[error(
-        "zone {zone} does not serve yet: start its nodes and wait until `hongbao status` shows them \
+        "zone {zone} does not serve yet: start its nodes and wait until `hongbao status` shows it \
          serving{why}"
     )]
     NotServing { zone: ZoneId, why: String },
@@ -101,14 +107,33 @@ pub fn decide(
     }
     let unchanged = view.zones.iter().map(|(zone, seen)| (*zone, seen.revision)).collect();
     if record.state == wanted {
-        return Ok(Operation { zone, record: record.clone(), unchanged, is_done: true });
+        return Ok(Operation {
+            zone,
+            record: record.clone(),
+            unchanged,
+            is_done: true,
+            warnings: Vec::new(),
+        });
     }
+    let own = view.health.get(&zone).ok_or(Guard::UnknownZone(zone))?;
+    let mut warnings = Vec::new();
     match wanted {
-        ZoneState::Failed => check_failover(view, zone, request.force)?,
-        ZoneState::Active if zone_serves(view, zone) => {}
-        ZoneState::Active => {
-            return Err(Guard::NotServing { zone, why: waits(view, |node| node.zone() == zone) });
+        ZoneState::Failed if own.health == ZoneHealth::Lost => {
+            check_others(view, zone, Duty::Vote)?;
+            // The zone issues nothing anyway, so a refusal would help no user.
+            let troubles = [check_none_failed(view), check_copies(view, zone)];
+            warnings.extend(troubles.into_iter().filter_map(Result::err).map(|guard| guard.to_string()));
         }
+        ZoneState::Failed => {
+            check_none_failed(view)?;
+            if own.serves_users() && !request.force {
+                return Err(Guard::Serves(zone));
+            }
+            check_others(view, zone, Duty::Issue)?;
+            check_copies(view, zone)?;
+        }
+        ZoneState::Active if own.serves_users() => {}
+        ZoneState::Active => return Err(Guard::NotServing { zone, why: waits(view, &own.nodes_down) }),
     }
     let mut operations = record.operations.clone();
     operations.extend(request.operation.clone());
@@ -121,55 +146,43 @@ pub fn decide(
         at_ms: view.now,
         operations: operations.split_off(surplus),
     };
-    Ok(Operation { zone, record, unchanged, is_done: false })
+    Ok(Operation { zone, record, unchanged, is_done: false, warnings })
 }
 
-fn check_failover(view: &View, zone: ZoneId, force: bool) -> Result<(), Guard> {
-    if let Some((open, _)) = view.zones.iter().find(|(_, seen)| seen.record.state == ZoneState::Failed) {
-        return Err(Guard::AnotherOpen { open: *open });
-    }
-    if zone_serves(view, zone) && !force {
-        return Err(Guard::Serves(zone));
-    }
-    let healthy = view.zones.keys().filter(|other| **other != zone && zone_serves(view, **other)).count();
-    if healthy < 2 {
-        let why = waits(view, |node| node.zone() != zone);
-        return Err(Guard::TooFewHealthy { zone, healthy, why });
-    }
-    let slots = view.event.as_ref().map_or(&[][..], |event| &event.slots);
-    let next = slots.iter().find(|slot| view.now < slot.start_ms);
-    next.map_or(Ok(()), |next| check_copies(view, zone, next))
+fn check_none_failed(view: &View) -> Result<(), Guard> {
+    let failed = view.zones.iter().find(|(_, seen)| seen.record.state == ZoneState::Failed);
+    failed.map_or(Ok(()), |(open, _)| Err(Guard::AnotherOpen { open: *open }))
 }
 
-fn zone_serves(view: &View, zone: ZoneId) -> bool {
-    let mut nodes = view.nodes.iter().filter(|(node, _)| node.zone() == zone).peekable();
-    nodes.peek().is_some() && nodes.all(|(_, seen)| seen.serving)
+/// Checks that both other zones can do a duty.
+fn check_others(view: &View, zone: ZoneId, duty: Duty) -> Result<(), Guard> {
+    let others = view.health.iter().filter(|(other, _)| **other != zone);
+    let (able, unable): (Vec<_>, Vec<_>) = others.partition(|(_, other)| other.can(duty));
+    if unable.is_empty() {
+        return Ok(());
+    }
+    let why = unable.iter().map(|(_, other)| waits(view, &other.nodes_down)).collect();
+    Err(Guard::TooFewHealthy { zone, healthy: able.len(), why })
 }
 
-fn waits(view: &View, of: impl Fn(NodeId) -> bool) -> String {
-    let waiting = view.nodes.iter().filter(|(node, seen)| of(**node) && !seen.serving);
-    let line = |(node, seen): (&NodeId, &NodeView)| match &seen.waiting_for {
+fn waits(view: &View, down: &[NodeId]) -> String {
+    let line = |node: &NodeId| match view.nodes.get(node).and_then(|seen| seen.waiting_for.as_ref()) {
         Some(what) => format!("\n{node} waits for {what}"),
         None => format!("\n{node} does not answer"),
     };
-    waiting.map(line).collect()
+    down.iter().map(line).collect()
 }
 
-/// Every file of the zone in `slot` must be verified on the first holder outside the zone.
-fn check_copies(view: &View, zone: ZoneId, slot: &SlotWindow) -> Result<(), Guard> {
-    let files = view.roster.as_ref().map_or(&[][..], |roster| &roster.files).iter();
-    let files = files.filter(|file| file.slot == slot.slot && file.home.zone() == zone);
-    let missing = files.filter_map(|file| {
-        // A holder that was removed from the cluster takes nothing over.
-        let takes_over = |holder: &&NodeId| holder.zone() != zone && view.nodes.contains_key(holder);
-        let taker = file.holders.iter().find(takes_over);
-        let holds =
-            taker.and_then(|taker| view.nodes.get(taker)).map(|node| node.verified.contains(&file.no));
-        (holds != Some(true)).then_some((file.no, *taker.unwrap_or(&file.home)))
-    });
-    let missing: Vec<(FileNo, NodeId)> = missing.collect();
-    let Some((file, node)) = missing.first().copied() else { return Ok(()) };
-    Err(Guard::CopiesUnverified { slot: slot.id.clone(), missing: missing.len(), file, node })
+/// Checks that each of the zone's files in the next slot is verified on a node of another zone.
+fn check_copies(view: &View, zone: ZoneId) -> Result<(), Guard> {
+    let (Some(event), Some(roster)) = (&view.event, &view.roster) else { return Ok(()) };
+    let Some(slot) = event.slots.iter().find(|slot| view.now < slot.start_ms) else { return Ok(()) };
+    let takers = view.nodes.iter().filter(|(node, _)| node.zone() != zone);
+    let verified: BTreeSet<FileNo> = takers.flat_map(|(_, seen)| &seen.verified).copied().collect();
+    let files = roster.files.iter().filter(|file| file.slot == slot.slot && file.home.zone() == zone);
+    let missing: Vec<FileNo> = files.map(|file| file.no).filter(|no| !verified.contains(no)).collect();
+    let Some(file) = missing.first().copied() else { return Ok(()) };
+    Err(Guard::CopiesUnverified { slot: slot.id.clone(), missing: missing.len(), file })
 }
 
 #[cfg(test)]

@@ -1,15 +1,18 @@
 //! Zone operations: fail a zone over, restore it, or drain it for maintenance.
 //!
-//! Invariant: a zone is drained only if all nodes of the other zones serve, vote and are not drained, so that
-//! stopping the zone cannot lose the quorum.
+//! Invariant: a zone is drained only if both other zones are serving and not drained, so that stopping the
+//! zone costs no group its quorum.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
 use world::{NodeId, ZoneId};
 
-use crate::api::{DrainReport, DrainRequest, GroupMove, NodeReport, ZoneOutcome, ZoneRequest};
-use crate::config::Node;
+use super::{discovery, health};
+use crate::api::{DrainReport, DrainRequest, GroupMove, NodeReport, ZoneHealth, ZoneOutcome, ZoneRequest};
+use crate::config::{Cluster, Node};
 use crate::connection::{Connected, operation_name};
 use crate::error::{ErrorKind, OpError, Result};
 use crate::http::json_body;
@@ -37,21 +40,34 @@ pub struct Drained {
     pub moved: Vec<GroupMove>,
     /// Groups that the zone still leads or, in a dry run, would hand over.
     pub left: Vec<String>,
+    /// Nodes of the zone that did not answer, and were left as they are.
+    pub silent: Vec<NodeId>,
 }
 
 /// Drains a zone's nodes, or undrains them and asks the other nodes to hand leaderships back. `NotFound` if
-/// there is no such zone, `Refused` if the other zones are unhealthy, `Unavailable` or `Unknown` if one of
-/// the zone's nodes does not answer. A group that cannot move is reported, and is not an error.
+/// there is no such zone, `Refused` unless the other zones serve, `Unavailable` if none of its nodes answers.
+/// A group that cannot move is reported, and is not an error.
 pub async fn drain(connected: &Connected, zone: ZoneId, request: &DrainRequest) -> Result<Drained> {
     connected.cluster.check_zone(zone)?;
-    let (here, elsewhere): (Vec<Node>, Vec<Node>) =
-        connected.cluster.nodes.iter().cloned().partition(|node| node.id.zone() == zone);
+    let connected = &discovery::discover(connected).await?;
+    let cluster = &connected.cluster;
+    let answers = connected.reports(&cluster.nodes).await;
     let DrainRequest { drain, dry_run, .. } = *request;
     if drain {
-        check_well(connected, &elsewhere).await?;
+        check_others(cluster, &answers, zone)?;
     }
+    let mut silent: Vec<NodeId> =
+        answers.iter().filter(|(_, answer)| answer.is_err()).map(|(node, _)| *node).collect();
+    let answering = cluster.nodes.iter().filter(|node| !silent.contains(&node.id));
+    let (here, elsewhere): (Vec<&Node>, Vec<&Node>) = answering.partition(|node| node.id.zone() == zone);
+    if here.is_empty() {
+        let message = format!("no node of zone {zone} answers: see `hongbao status`");
+        return Err(OpError::new(ErrorKind::Unavailable, message));
+    }
+    silent.retain(|node| node.zone() == zone);
     let body = json_body(request)?;
-    let mut outcome = Drained { zone, drained: drain, dry_run, moved: Vec::new(), left: Vec::new() };
+    let left = led_by(&silent, &answers);
+    let mut outcome = Drained { zone, drained: drain, dry_run, moved: Vec::new(), left, silent };
     for node in &here {
         let report = connected.call(node, Method::POST, "/v1/drain", body.clone()).await;
         let hint = "check `hongbao zone list`, or repeat the command";
@@ -69,20 +85,33 @@ pub async fn drain(connected: &Connected, zone: ZoneId, request: &DrainRequest) 
     Ok(outcome)
 }
 
-async fn check_well(connected: &Connected, nodes: &[Node]) -> Result<()> {
-    let wrong = connected.reports(nodes).await.into_iter().filter_map(|(node, answer)| match answer {
-        Ok(NodeReport { drained: true, .. }) => {
-            Some(format!("{node} is already drained: undrain its zone first"))
-        }
-        Ok(report) if report.serving => None,
-        Ok(report) => {
-            Some(format!("{node} does not serve: it waits for {}", report.waiting_for.unwrap_or_default()))
-        }
-        Err(error) => Some(error.of(node).message),
-    });
-    let wrong: Vec<String> = wrong.collect();
-    ErrorKind::Refused.unless(wrong.is_empty(), || {
-        let why = "A zone can be drained only while all nodes of the other zones serve.";
-        format!("{}\n{why}", wrong.join("\n"))
-    })
+/// Returns the groups that these nodes lead, by the others' reports. A silent node may only be out of our reach.
+fn led_by(nodes: &[NodeId], answers: &[(NodeId, Result<NodeReport>)]) -> Vec<String> {
+    let reports = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    let groups = reports.flat_map(|report| &report.groups);
+    let led = groups.filter(|group| group.leader.is_some_and(|leader| nodes.contains(&leader)));
+    let names: BTreeSet<String> = led.map(|group| group.name.clone()).collect();
+    names.into_iter().collect()
+}
+
+fn check_others(cluster: &Cluster, answers: &[(NodeId, Result<NodeReport>)], zone: ZoneId) -> Result<()> {
+    let mut unwell = health::judge_answers(cluster, answers);
+    unwell.retain(|other, judgement| *other != zone && judgement.health != ZoneHealth::Serving);
+    let mut lines: Vec<String> =
+        unwell.iter().map(|(other, judgement)| format!("zone {other} is {judgement}")).collect();
+    for (node, answer) in answers.iter().filter(|(node, _)| node.zone() != zone) {
+        lines.extend(match answer {
+            Ok(report) if report.drained => {
+                Some(format!("{node} is already drained: undrain its zone first"))
+            }
+            _ if !unwell.contains_key(&node.zone()) => None,
+            Ok(report) => report.waiting_for.as_ref().map(|what| format!("{node} waits for {what}")),
+            Err(error) => Some(OpError::new(error.kind, &error.message).of(*node).message),
+        });
+    }
+    if lines.is_empty() {
+        return Ok(());
+    }
+    lines.push("A zone can be drained only while both other zones are serving.".to_owned());
+    Err(OpError::new(ErrorKind::Refused, lines.join("\n")))
 }

@@ -13,11 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::program::Program;
-use admin::api::{KeysReport, MachineReport, NodeReport, ResourcesReport};
+use admin::api::{KeysReport, MachineReport, NodeReport, ResourcesReport, ZoneHealth};
 use admin::clients;
+use admin::cluster::health::Judgements;
 use admin::cluster::moves;
 use admin::cluster::nodes::{NODES_PATH, NodesReport, settings};
-use admin::config::{Node, PERSON};
+use admin::config::{Cluster, Node, PERSON};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, Result};
 use admin::event::copies;
@@ -42,8 +43,8 @@ use world::text::grouped;
 use world::{Clock, NodeId, UnixMs};
 
 use super::status::{
-    FIRST_RELEASE, WARN_DAYS, certificate_warning, payer_warning, payout_warnings, problem_sentence,
-    rule_warnings, zone_warning,
+    FIRST_RELEASE, WARN_DAYS, certificate_warning, judge_zones, payer_warning, payout_warnings,
+    problem_sentence, rule_warnings, zone_warning,
 };
 
 /// Time that a node may take to measure its disk.
@@ -129,10 +130,13 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     let mut checks = Checks::default();
     let build = build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
     let cluster = &connected.cluster;
+    let file = target.cluster()?;
     let now = SystemClock::new().now();
     let answers = connected.reports(&cluster.nodes).await;
     checks.add("nodes", "all nodes are serving", of_nodes(&answers, idle));
+    let zones = judge_zones(&connected, &answers).await;
     let reports = answered(answers);
+    check_zones(&mut checks, &zones, &reports);
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
         check_reports(&mut checks, &reports, own, now);
@@ -142,15 +146,15 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         let mut nodes = cluster.nodes.clone();
         nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
         let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;
-        let current = check_lists(&mut checks, &connected, &nodes).await;
-        check_machines(&mut checks, machines, cluster.digest(), &current);
+        let current = check_lists(&mut checks, &connected, &file, &nodes).await;
+        check_machines(&mut checks, machines, file.digest(), &current);
     }
     // The other checks need a quorum. Without one, each would wait for its timeout.
     if reports.iter().any(|(_, report)| report.groups.iter().any(|group| group.leader.is_some())) {
         check_event(&mut checks, &connected, build.map(|build| build.roster)).await;
         check_records(&mut checks, &connected, now).await;
         if cluster.has_several_storage_nodes() {
-            let found = moves::placement(&connected).await.map(|now| placement::differences(cluster, &now));
+            let found = moves::placement(&connected).await.map(|now| placement::differences(&file, &now));
             let found = found.map(|found| found.into_iter().map(warning).collect());
             checks.add_asked("placement", "every group is where this file says", found);
         }
@@ -164,13 +168,15 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         .unless(failed.is_empty(), || format!("not ready for an event: {}", failed.join(", ")))
 }
 
+fn check_zones(checks: &mut Checks, zones: &Judgements, reports: &[(NodeId, NodeReport)]) {
+    let unwell = zones.iter().filter(|(_, judgement)| judgement.health != ZoneHealth::Serving);
+    let unwell = unwell.map(|(zone, judgement)| (Verdict::Fail, format!("zone {zone} is {judgement}")));
+    let orders = of_nodes(reports, |it| zone_warning(it).map(warning));
+    checks.add("zones", "all zones are serving, and none is failed over or drained", unwell.chain(orders));
+}
+
 /// Checks the nodes' own reports, and the expiry of the caller's `own` certificate.
 fn check_reports(checks: &mut Checks, reports: &[(NodeId, NodeReport)], own: Option<UnixMs>, now: UnixMs) {
-    checks.add(
-        "zones",
-        "no zone is failed over or drained",
-        of_nodes(reports, |it| zone_warning(it).map(warning)),
-    );
     checks.add(
         "clocks",
         "the nodes' clocks agree",
@@ -210,16 +216,22 @@ fn check_programs(checks: &mut Checks, programs: &[(NodeId, Option<Program>)], o
 }
 
 /// Checks these nodes' lists of nodes. Returns those whose settings are the file's, with what they have learned.
-async fn check_lists(checks: &mut Checks, connected: &Connected, nodes: &[Node]) -> Vec<NodeId> {
+async fn check_lists(
+    checks: &mut Checks,
+    connected: &Connected,
+    file: &Cluster,
+    nodes: &[Node],
+) -> Vec<NodeId> {
     // A node of an earlier version has no list, and is judged by the file that it started with.
     let views = answered(connected.ask_all::<NodesReport>(nodes, NODES_PATH, REPORT_WITHIN).await);
-    let file = connected.cluster.nodes.iter().map(|node| node.id).collect();
+    let named = file.nodes.iter().map(|node| node.id).collect();
     if !views.is_empty() {
-        let found = lists::differences(&file, &views).into_iter().map(warning);
+        let found = lists::differences(&named, &views).into_iter().map(warning);
         checks.add("list of nodes", "the nodes know each other", found);
     }
-    let ours = settings(&connected.cluster);
-    views.iter().filter(|(_, view)| view.settings == ours).map(|(node, _)| *node).collect()
+    // A file that only lacks nodes is reported above, and is no reason to restart any.
+    let ours = [settings(file), settings(&connected.cluster)];
+    views.iter().filter(|(_, view)| ours.contains(&view.settings)).map(|(node, _)| *node).collect()
 }
 
 /// Checks the nodes' machines. `cluster` is the digest of cluster.toml on this machine. The `current` nodes
@@ -304,8 +316,8 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
                 let what = || warning(format!("{} is {}: see `hongbao resume`", event.event, state.name()));
                 checks.add(
                     "event",
-                    &format!("{} is open", event.event),
-                    (state != EventState::Open).then(what),
+                    &format!("{} is {}", event.event, state.name()),
+                    (state == EventState::Paused).then(what),
                 );
                 checks.add(
                     "rules",
@@ -349,6 +361,16 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
         Ok(Vec::from_iter((0 < dead).then(what)))
     };
     checks.add_asked("queue", "the queue has no dead letters", dead.await);
+    let behind = async {
+        let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+        let restored = payment::restored::read_all(&kv).await?;
+        let cure = "run `hongbao money catch-up` with its newest build directory";
+        let behind = restored.iter().filter(|restored| restored.is_behind());
+        Ok(behind
+            .map(|it| warning(format!("{} was restored and has not caught up: {cure}", it.event)))
+            .collect())
+    };
+    checks.add_asked("restore", "no event has to catch up after a restore", behind.await);
     let lacks = async {
         let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
         let (_, lacks) = super::resource::held(connected, &record, false).await;
@@ -359,6 +381,11 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
     checks.add_asked("journal", "no command was altered or removed", chain.map(|_| Vec::new()));
     if connected.cluster.payout.is_some() {
         let report = payout::report(connected).await;
+        if let Ok(report) = &report {
+            let found = admin::money::release::coverage::active_event_warning(connected, report).await;
+            let found = found.map(|found| Vec::from_iter(found.map(warning)));
+            checks.add_asked("deadline", "no packet outlasts its payouts", found);
+        }
         let found = report.map(|report| payout_warnings(&report).into_iter().map(warning).collect());
         checks.add_asked("payouts", "no payouts are paused or overdue", found);
     }
@@ -390,101 +417,4 @@ fn treasurers(people: &BTreeMap<String, Person>, now: UnixMs) -> Option<Finding>
 }
 
 #[cfg(test)]
-mod tests {
-    use admin::error::OpError;
-
-    use super::*;
-
-    fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)> {
-        let cluster = Digest::of(b"ours");
-        let mut checks = Checks::default();
-        let mut machine = MachineReport {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            cluster,
-            descriptors: DESCRIPTORS_MIN,
-            disk_bytes: 100 << 30,
-            disk_free_bytes: 10 << 30,
-            sync_us: SYNC_US_MAX,
-            plain_keys: 0,
-        };
-        change(&mut machine);
-        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster, &[]);
-        checks
-            .0
-            .iter()
-            .filter(|line| line.verdict != Verdict::Ok)
-            .map(|line| (line.check, line.verdict))
-            .collect()
-    }
-
-    #[test]
-    fn each_flaw_of_a_machine_is_found_by_its_check_alone() {
-        assert_eq!(found(|_| {}), []);
-        assert_eq!(found(|it| it.cluster = Digest::of(b"")), [("cluster.toml", Verdict::Warn)]);
-        assert_eq!(found(|it| it.descriptors -= 1), [("open files", Verdict::Warn)]);
-        assert_eq!(found(|it| it.plain_keys = 1), [("wrapping", Verdict::Warn)]);
-        assert_eq!(found(|it| it.sync_us += 1), [("disk speed", Verdict::Warn)]);
-        assert_eq!(found(|it| it.disk_free_bytes = 9 << 30), [("disk space", Verdict::Warn)]);
-        assert_eq!(found(|it| it.disk_free_bytes = 1 << 20), [("disk space", Verdict::Fail)]);
-    }
-
-    fn program(commit: Option<&str>, store: u32) -> Program {
-        let formats = BTreeMap::from([("store".to_owned(), store), ("ticket_file".to_owned(), 2)]);
-        Program { version: "0.2.0".to_owned(), commit: commit.map(str::to_owned), formats }
-    }
-
-    /// Returns what is said about the programs when a1 runs this command's, and b1 the given one.
-    fn said_of(b1: Option<Program>) -> Vec<String> {
-        let own = program(Some("aaaa"), 3);
-        let node = |name: &str| name.parse().expect("a node");
-        let mut checks = Checks::default();
-        check_programs(&mut checks, &[(node("a1"), Some(own.clone())), (node("b1"), b1)], &own);
-        checks.0.into_iter().map(|line| line.detail).collect()
-    }
-
-    #[test]
-    fn nodes_that_run_the_same_program_show_its_commit_and_formats() {
-        let said = said_of(Some(program(Some("aaaa"), 3)));
-        assert_eq!(said, ["all run 0.2.0 (commit aaaa)", "all write store 3, ticket file 2"]);
-    }
-
-    #[test]
-    fn a_node_with_another_commit_or_format_is_named() {
-        let check = |b1: Option<Program>, beginnings: [&str; 2]| {
-            let said = said_of(b1);
-            assert_eq!(said.len(), 2, "{said:?}");
-            for (line, beginning) in said.iter().zip(beginnings) {
-                assert!(line.starts_with(beginning), "{line}");
-            }
-        };
-        check(Some(program(Some("bbbb"), 3)), ["b1: it runs 0.2.0 (commit bbbb)", "all write"]);
-        let formats = "b1: it writes store 4 where this command's program writes store 3";
-        check(Some(program(None, 4)), ["b1: it runs 0.2.0 (no commit: built outside git)", formats]);
-        check(None, ["b1: it runs 0.1.0", "b1: it does not report its formats"]);
-    }
-
-    #[test]
-    fn what_was_not_measured_is_not_sound() {
-        let mut checks = Checks::default();
-        let full = OpError::new(ErrorKind::Other, "no space left");
-        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""), &[]);
-        assert_eq!(checks.0.len(), 1, "{checks:?}");
-        assert!(checks.0[0].verdict == Verdict::Fail, "{checks:?}");
-    }
-
-    #[test]
-    fn two_treasurers_need_tokens_that_outlast_a_month() {
-        let check = |people: &[(PersonRole, u64)]| {
-            let person = |&(role, days): &(PersonRole, u64)| {
-                let expires_ms = UnixMs(days * 86_400_000);
-                (days.to_string(), Person { format: 1, role, token: Digest::of(b""), expires_ms })
-            };
-            treasurers(&people.iter().map(person).collect(), UnixMs(1)).map(|(verdict, _)| verdict)
-        };
-        let treasurer = PersonRole::Treasurer;
-        let operator = PersonRole::Operator;
-        assert_eq!(check(&[(treasurer, 90), (treasurer, 31), (treasurer, 0)]), None);
-        assert_eq!(check(&[(treasurer, 90), (treasurer, 29)]), Some(Verdict::Warn));
-        assert_eq!(check(&[(treasurer, 90), (treasurer, 0), (operator, 91)]), Some(Verdict::Fail));
-    }
-}
+mod tests;

@@ -6,14 +6,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::api::program::Program;
-use admin::api::{GroupReport, NodeReport, TlsReport};
+use admin::api::{Duty, GroupReport, NodeReport, TlsReport, ZoneHealth, ZonesReport};
 use admin::clients;
+use admin::cluster::health::{self, Judgements};
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::{self, BuildPayouts, PayoutsReport, unpaid};
 use admin::text::local_time;
+use bytes::Bytes;
 use clap::Args;
-use monitor::live::model::{self, LinkState, Now, Observed, Picture, Problem, Records, Setting};
+use http::Method;
+use monitor::live::model::{self, Now, Observed, Picture, Problem, Records, Setting};
 use monitor::screen::{advice, lead_words};
 use node::cluster::{timekeeper, zones};
 use serde_json::json;
@@ -32,6 +35,7 @@ pub(super) const WARN_DAYS: u64 = model::CERTIFICATE_WARN_DAYS;
 /// Description of a node whose report names no program.
 pub(super) const FIRST_RELEASE: &str = "0.1.0 (it reports neither commit nor formats)";
 const EVENT_WITHIN: Duration = Duration::from_secs(1);
+const ZONES_WITHIN: Duration = Duration::from_secs(3);
 /// Number of writes by which copies may differ only because their nodes did not answer at the same moment.
 const UP_TO_DATE_WITHIN: u64 = 100;
 /// Problems of whole zones. Table and warnings show those of single nodes.
@@ -62,7 +66,8 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
     let idle: Vec<String> = idle.map(|(node, _)| node.to_string()).collect();
     let cluster = &connected.cluster.name;
     let nodes = nodes.collect::<Vec<_>>();
-    let status = json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes });
+    let zones = judge_zones(&connected, &answers).await;
+    let status = json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes, "zones": zones });
     let mut notes = String::new();
     if format == Format::Table && idle.len() < answers.len() {
         // Nodes count as serving during a pause, although nobody wins, so the pause needs a warning.
@@ -74,7 +79,12 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
         notes += &payout_lines(&connected).await;
     }
     if format == Format::Table && !idle.is_empty() {
-        notes += &format!("\n{}", advice(&zone_problems(&connected, &answers, target.options()).await));
+        notes.extend(zones.iter().map(|(zone, judgement)| format!("\nZone {zone} is {judgement}.")));
+        let mut problems = zone_problems(&connected, &answers, target.options()).await;
+        if zones.values().all(|zone| zone.health != ZoneHealth::Lost) {
+            problems.retain(|problem| problem.kind != "zone_lost");
+        }
+        notes += &format!("\n{}", advice(&problems));
     }
     print(format, &status, |_| show(&answers, SystemClock::new().now()) + &notes)?;
     ErrorKind::Unhealthy.unless(idle.is_empty(), || {
@@ -83,7 +93,21 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
     })
 }
 
-/// Judges the zones as the console does.
+/// Judges the zones. If one seems unwell, a control node has the last word, because its nodes may only be out of
+/// this machine's reach.
+pub(super) async fn judge_zones(connected: &Connected, answers: &[(NodeId, Answer)]) -> Judgements {
+    let own = health::judge_answers(&connected.cluster, answers);
+    let has_quorum = own.values().any(|zone| zone.can(Duty::Vote));
+    if !has_quorum || own.values().all(|zone| zone.health == ZoneHealth::Serving) {
+        return own;
+    }
+    let is_down = |node: NodeId| own.values().any(|zone| zone.nodes_down.contains(&node));
+    let asked = connected.call_any::<ZonesReport>(is_down, Method::GET, "/v1/zones", Bytes::new());
+    let report = tokio::time::timeout(ZONES_WITHIN, asked).await.ok().and_then(Result::ok);
+    report.and_then(|report| report.judgements()).unwrap_or(own)
+}
+
+/// Returns the console's advice about whole zones.
 async fn zone_problems(connected: &Connected, answers: &[(NodeId, Answer)], options: String) -> Vec<Problem> {
     let now = Now { uptime: Duration::ZERO, wall: SystemClock::new().now() };
     let mut observed = Observed::new(Setting::of(&connected.cluster, options));
@@ -99,7 +123,7 @@ async fn zone_problems(connected: &Connected, answers: &[(NodeId, Answer)], opti
             observed.records.record(Ok(Records { event: None, zones }), now.uptime, Duration::ZERO);
         }
     }
-    let Picture { mut problems, links, .. } = observed.picture(now);
+    let Picture { mut problems, .. } = observed.picture(now);
     let silent = problems.iter().find(|problem| problem.kind == "node_silent").cloned();
     problems.retain(|problem| ZONE_PROBLEMS.contains(&problem.kind));
     // The console advises `status`, which the reader has just run.
@@ -109,10 +133,6 @@ async fn zone_problems(connected: &Connected, answers: &[(NodeId, Answer)], opti
             Some(silent) => silent.command.clone(),
             None => problem.command.replacen(OWN_COMMAND, "hongbao doctor", 1),
         };
-    }
-    // One look cannot tell a zone that was lost a second ago from one that only this machine cannot reach.
-    if links.iter().all(|link| link.state == LinkState::Up) {
-        problems.retain(|problem| problem.kind != "zone_lost");
     }
     problems
 }
@@ -214,8 +234,8 @@ fn programs(answers: &[(NodeId, Answer)]) -> String {
     for (node, answer) in answers {
         let Ok(report) = answer else { continue };
         let program = report.program.as_ref().map(Program::corrected);
-        let summary = program.as_ref().map_or_else(|| FIRST_RELEASE.to_owned(), Program::summary);
-        nodes_by_program.entry(summary).or_default().push(node.to_string());
+        let release = program.as_ref().map_or_else(|| FIRST_RELEASE.to_owned(), Program::release);
+        nodes_by_program.entry(release).or_default().push(node.to_string());
     }
     let line = |(program, nodes): (String, Vec<String>)| format!("\n{}: hongbao {program}", nodes.join(", "));
     nodes_by_program.into_iter().map(line).collect()

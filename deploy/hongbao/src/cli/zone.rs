@@ -3,22 +3,20 @@
 //! Invariant: `failover` and `restore` show what they will do and ask first; a script passes `--yes`.
 //! Repeating any of the commands changes nothing.
 
-use admin::api::{DrainRequest, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
+use admin::api::{DrainRequest, ZoneHealth, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
+use admin::cluster::health::Advice;
 use admin::cluster::zone::{Drained, request};
 use admin::error::{ErrorKind, Result};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
 use shell::options::Target;
 use shell::output::{Format, confirm, print, table};
-use world::ZoneId;
-use world::text::grouped;
-
-/// The `state` of a zone that is failed over.
-const FAILED: &str = "failed";
+use world::text::{grouped, printable};
+use world::{NodeId, ZoneId};
 
 #[derive(Debug, Subcommand)]
 pub enum ZoneCommand {
-    /// Show the zones, their state and whether they serve
+    /// Show whether each zone is serving, degraded or lost, and what to do
     List(Target),
     /// Move all leaders and settlement out of a zone, before maintenance
     Drain(Drain),
@@ -84,7 +82,7 @@ async fn operate(operation: Operation, verb: &str, force: bool, format: Format) 
 }
 
 fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
-    let ZoneOutcome { zone, state, epoch, changed, frozen_packets } = outcome;
+    let ZoneOutcome { zone, state, epoch, changed, frozen_packets, nodes_down, warnings } = outcome;
     let state = if verb == "failover" { "failed over".to_owned() } else { state.to_string() };
     if !changed && !dry_run {
         return format!("zone {zone} was {state} already (epoch {epoch}); nothing changed");
@@ -92,55 +90,59 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
     let tense = if dry_run { "would be" } else { "is" };
     let text = format!("zone {zone} {tense} {state} (epoch {epoch})");
     if verb != "failover" {
-        return text;
+        return text + &naming("These nodes are still down", nodes_down);
     }
+    let warnings: String = warnings.iter().map(|what| format!("\nwarning: {}", printable(what))).collect();
     let frozen = frozen_packets.map_or_else(|| "unknown".to_owned(), |it| format!("about {}", grouped(it)));
     format!(
         "{text}. Its reachable nodes still hand out the packets that they hold. Packets that its unreachable nodes \
-        hold (their number is {frozen}) are refunded if they are never issued"
+        hold (their number is {frozen}) are refunded if they are never issued{warnings}"
     )
 }
 
-/// Describes a zone's state, and the next step if it is not in full service.
-fn describe(report: &ZoneReport, all: &[ZoneReport]) -> (&'static str, Option<String>) {
+/// Returns a further line that names these nodes, or nothing if there are none.
+fn naming(what: &str, nodes: &[NodeId]) -> String {
+    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    if names.is_empty() { String::new() } else { format!("\n{what}: {}", names.join(", ")) }
+}
+
+fn state(report: &ZoneReport) -> String {
+    let health = match report.judgement.as_ref().map(|judgement| judgement.health) {
+        Some(ZoneHealth::Lost) => "LOST",
+        Some(ZoneHealth::Degraded) => "DEGRADED",
+        _ if report.serving => "serving",
+        _ => "NOT SERVING",
+    };
+    let words =
+        [Some(health), report.is_failed_over().then_some("failed over"), report.drained.then_some("drained")];
+    words.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// Describes a zone that needs attention, and what to do.
+fn next_step(report: &ZoneReport, advice: Option<Advice>) -> Option<String> {
     let zone = report.zone;
-    let is_failed_over = report.state == FAILED;
-    match (is_failed_over, report.serving) {
-        (false, true) if report.drained => {
-            ("drained", Some(format!("zone {zone} settles nothing until `hongbao zone undrain {zone}`")))
-        }
-        (false, true) => ("in service", None),
-        (false, false) => {
-            let mut step =
-                format!("some or all nodes of zone {zone} do not serve; `hongbao status` says why");
-            let mut others = all.iter().filter(|other| other.zone != zone);
-            if others.all(|other| other.serving && other.state != FAILED) {
-                step += &format!(". If the zone is lost, run `hongbao zone failover {zone}`");
-            }
-            ("NOT SERVING", Some(step))
-        }
-        (true, true) => {
-            let step =
-                format!("zone {zone} is healthy, but gives no packets until `hongbao zone restore {zone}`");
-            ("failed over, healthy", Some(step))
-        }
-        (true, false) => {
-            let step =
-                format!("once `hongbao status` shows its nodes serving, run `hongbao zone restore {zone}`");
-            ("failed over, NOT SERVING", Some(format!("zone {zone} gives no packets; {step}")))
-        }
-    }
+    let is_whole = report.serving && report.judgement.iter().all(|judgement| judgement.nodes_down.is_empty());
+    let step = match advice {
+        Some(Advice::Failover) => format!("Send its users elsewhere, and run `hongbao zone failover {zone}`"),
+        Some(Advice::Restore) => format!("It gives no packets until `hongbao zone restore {zone}`"),
+        None if report.is_failed_over() => format!("Once it serves users, run `hongbao zone restore {zone}`"),
+        None if report.drained => format!("It settles nothing until `hongbao zone undrain {zone}`"),
+        None if is_whole => return None,
+        None => "`hongbao status` says why".to_owned(),
+    };
+    let health = report.judgement.as_ref().map_or_else(|| state(report), ToString::to_string);
+    Some(format!("Zone {zone} is {health}. {step}."))
 }
 
 fn show(report: &ZonesReport, timezone: &str) -> String {
     let rows = report.zones.iter().map(|line| {
         let nodes: Vec<String> = line.nodes.iter().map(ToString::to_string).collect();
-        let (state, _) = describe(line, &report.zones);
+        let state = state(line);
         let changed = local_time(line.at_ms, timezone);
-        [line.zone.to_string(), state.to_owned(), nodes.join(" "), changed, line.reason.clone()]
+        [line.zone.to_string(), state, nodes.join(" "), changed, line.reason.clone()]
     });
     let rows = table(&["zone", "state", "nodes", "last change", "reason"], rows);
-    let steps = report.zones.iter().filter_map(|line| describe(line, &report.zones).1);
+    let steps = report.zones.iter().filter_map(|line| next_step(line, report.advice(line.zone)));
     steps.fold(rows, |text, step| format!("{text}\n{step}"))
 }
 
@@ -161,13 +163,14 @@ pub struct Drain {
     _yes: bool,
 }
 
-/// Drains or undrains a zone. Exits with 3 if the zone is unknown, 6 if one of its nodes is unreachable or a
+/// Drains or undrains a zone. Exits with 3 if the zone is unknown, 6 if none of its nodes answers or a
 /// group cannot move, 7 if a guard refuses, and 12 if a node received the request and did not answer.
 async fn drain(args: &Drain, drain: bool, format: Format) -> Result<()> {
     let connected = args.target.connect()?;
     let request = DrainRequest { drain, reason: args.reason.clone(), dry_run: args.dry_run };
     let outcome = admin::cluster::zone::drain(&connected, args.zone, &request).await?;
-    print(format, &outcome, drained_sentence)?;
+    let skipped = naming("These nodes did not answer, and were skipped", &outcome.silent);
+    print(format, &outcome, |outcome| drained_sentence(outcome) + &skipped)?;
     ErrorKind::Unavailable.unless(!drain || args.dry_run || outcome.left.is_empty(), || {
         let left = outcome.left.join(", ");
         format!(
@@ -194,20 +197,34 @@ fn drained_sentence(outcome: &Drained) -> String {
 
 #[cfg(test)]
 mod tests {
+    use admin::api::Duty;
     use serde_json::json;
 
     use super::*;
 
+    const FAILED: &str = "failed";
+
     /// Lists the zones a, b and c, each with its state and whether it serves.
     fn list(zones: [(&str, bool); 3]) -> String {
         let zone = |(zone, (state, serving)): (&str, (&str, bool))| {
+            let health = if serving { ZoneHealth::Serving } else { ZoneHealth::Lost };
+            let cannot = if serving { Vec::new() } else { Duty::ALL.to_vec() };
             json!({
                 "zone": zone, "state": state, "epoch": 1, "reason": "", "at_ms": 0, "serving": serving,
-                "nodes": [],
+                "nodes": [], "health": health, "cannot": cannot, "nodes_down": [],
             })
         };
         let zones: Vec<_> = ["a", "b", "c"].into_iter().zip(zones).map(zone).collect();
         show(&serde_json::from_value(json!({ "zones": zones })).expect("a report"), "")
+    }
+
+    #[test]
+    fn the_answer_of_an_older_node_is_shown_without_a_judgement() {
+        let zone = json!({
+            "zone": "a", "state": "active", "epoch": 1, "reason": "", "at_ms": 0, "serving": false, "nodes": [],
+        });
+        let shown = show(&serde_json::from_value(json!({ "zones": [zone] })).expect("a report"), "");
+        assert!(shown.ends_with("Zone a is NOT SERVING. `hongbao status` says why."), "{shown}");
     }
 
     #[test]

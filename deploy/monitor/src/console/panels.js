@@ -159,12 +159,14 @@ function zoneCard(zone) {
     return element('span.lead', { title: node.node }, say(store) + share);
   }));
   const isSilent = zone.nodes.every((node) => node.state === 'silent' || node.state === 'unknown');
-  return element(`article.zone.${zone.state}`, { id: `zone-${zone.zone}` },
+  const health = zone.health ?? (zone.state === 'unseen' ? 'unseen' : 'unknown');
+  return element(`article.zone.${health}`, { id: `zone-${zone.zone}` },
     element('div.head', {},
       element('h3', {}, say('zone', zone.zone)),
       zone.is_failed_over && pill('failed_over'),
       zone.is_drained && pill('drained'),
-      pill(zone.state)),
+      zone.state === 'cut_off' && pill('cut_off'),
+      pill(health)),
     element('div.muted', {}, say('zone_rates', rate(zone.rates?.shakes), rate(zone.rates?.opens))),
     element(`div.nodes.${zone.nodes.length <= NODE_LINES_MAX ? 'few' : 'many'}`, {}, zone.nodes.map(nodeChip)),
     element('div.leads', {}, say('leads'), leads.length > 0 ? leads : ` ${say(isSilent ? 'unknown' : 'leads_nothing')}`));

@@ -39,6 +39,7 @@ export interface ClusterNode {
 export interface Zone {
   zone: string;
   state: string;
+  health?: string;
   is_failed_over: boolean;
   is_drained: boolean;
   rates: Rates | null;

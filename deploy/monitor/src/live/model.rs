@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use admin::api::activity::Balances;
 use admin::api::{EventReport, NodeReport};
+use admin::cluster::health::Layout;
 use admin::config::Cluster;
 use admin::connection::votes;
 use admin::error::Result;
@@ -43,11 +44,11 @@ pub use self::zones::{Lead, LinkState, LinkView, NodeState, ZoneState, ZoneView,
 /// Number of samples kept, one for each second.
 const HISTORY_MAX: usize = 180;
 
-/// The facts about a cluster that its file gives.
+/// The facts about a cluster that its file and its list of nodes give.
 #[derive(Clone, Debug)]
 pub struct Setting {
     pub cluster: String,
-    pub nodes: Vec<NodeId>,
+    pub layout: Layout,
     /// The storage nodes, with their Raft addresses.
     pub voters: Vec<(NodeId, String)>,
     /// Words that make a command find this cluster, such as ` --dir gala`.
@@ -58,11 +59,10 @@ pub struct Setting {
 
 impl Setting {
     pub fn of(cluster: &Cluster, options: String) -> Setting {
-        let nodes = cluster.nodes.iter().map(|node| node.id).collect();
         let is_local = cluster.nodes.iter().all(|node| node.admin.starts_with("127."));
         let is_dev = is_local && cluster.name == "dev";
         let voters = cluster.storage_nodes().into_iter().map(|node| (node.id, node.raft.clone())).collect();
-        Setting { cluster: cluster.name.clone(), nodes, voters, options, is_dev }
+        Setting { cluster: cluster.name.clone(), layout: Layout::of(cluster), voters, options, is_dev }
     }
 }
 
@@ -174,7 +174,7 @@ pub struct CommandView {
 impl Observed {
     pub fn new(setting: Setting) -> Observed {
         Observed {
-            nodes: setting.nodes.iter().map(|node| (*node, Watched::default())).collect(),
+            nodes: setting.layout.roles.keys().map(|node| (*node, Watched::default())).collect(),
             setting,
             records: Reading::default(),
             roster: Reading::default(),
@@ -184,6 +184,15 @@ impl Observed {
             payouts: Reading::default(),
             tally: None,
             history: VecDeque::new(),
+        }
+    }
+
+    /// Watches the nodes that the cluster has now, and keeps what is known of those that stay.
+    pub fn set_nodes(&mut self, cluster: &Cluster) {
+        self.setting = Setting::of(cluster, self.setting.options.clone());
+        self.nodes.retain(|node, _| cluster.node(*node).is_ok());
+        for node in &cluster.nodes {
+            self.nodes.entry(node.id).or_default();
         }
     }
 

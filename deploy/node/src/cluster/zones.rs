@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use access::records::{self, RecordError, Versioned, unchanged};
-use admin::api::{NodeReport, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
+use admin::api::{NodeReport, ZoneHealth, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
 use admin::cluster::failover::{Guard, NodeView, Operation, View, decide};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::journal;
@@ -19,7 +19,7 @@ use world::{Clock, NodeId, ZoneId};
 
 use crate::context::AdminContext;
 use crate::event::slots::{self, Answering};
-use crate::health::survey::ask_nodes;
+use crate::health::survey::{ask_nodes, judge_zones};
 
 /// Timeout for one read. The KV client spends up to a second of it on a stalled node.
 const READ_WITHIN: Duration = Duration::from_millis(2_500);
@@ -29,13 +29,13 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
     let (found, nodes) = tokio::join!(read_zones(&*admin.kv), ask_nodes(admin));
+    let health = judge_zones(admin, &nodes);
     let zones = found?.into_iter().map(|(zone, Versioned { record, .. })| {
         let here: Vec<NodeId> = nodes.keys().copied().filter(|node| node.zone() == zone).collect();
-        let all = |is_so: fn(&NodeReport) -> bool| {
-            !here.is_empty() && here.iter().all(|node| nodes[node].as_ref().is_some_and(is_so))
-        };
-        let serving = all(|report| report.serving);
-        let drained = all(|report| report.drained);
+        let answers: Vec<&NodeReport> = here.iter().filter_map(|node| nodes[node].as_ref()).collect();
+        let drained = !answers.is_empty() && answers.iter().all(|report| report.drained);
+        let judgement = health.get(&zone).cloned();
+        let serving = judgement.as_ref().is_some_and(|judgement| judgement.health == ZoneHealth::Serving);
         ZoneReport {
             zone,
             state: state_name(record.state).to_owned(),
@@ -45,6 +45,7 @@ pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
             serving,
             drained,
             nodes: here,
+            judgement,
         }
     });
     Ok(ZonesReport { zones: zones.collect() })
@@ -60,7 +61,7 @@ pub async fn operate(
 ) -> Result<ZoneOutcome> {
     let started = Instant::now();
     let (view, answering, operation) = loop {
-        let (view, answering) = gather(admin).await?;
+        let (view, answering) = gather(admin, zone).await?;
         match decide(&view, zone, request, wanted) {
             Ok(operation) => break (view, answering, operation),
             // The others may be electing leaders.
@@ -93,32 +94,37 @@ pub async fn operate(
         epoch: record.epoch,
         changed: !request.dry_run && (!operation.is_done || ours),
         frozen_packets: frozen(admin, &view, &answering, zone).await,
+        nodes_down: view.health.get(&zone).map(|own| own.nodes_down.clone()).unwrap_or_default(),
+        warnings: operation.warnings,
     })
 }
 
-/// Packets of the running slot that only the zone's silent nodes could issue; `None` without KvSvr.
+/// Packets of the running slot that only the zone's silent nodes could issue; `None` if unknown.
 async fn frozen(admin: &AdminContext, view: &View, answering: &Answering, zone: ZoneId) -> Option<u64> {
-    let (Some(event), Some(roster)) = (&view.event, &view.roster) else { return Some(0) };
+    let Some(event) = &view.event else { return Some(0) };
     let Some(running) = event.running(admin.clock.now()) else { return Some(0) };
-    let read = slots::report((&*admin.kv, &admin.tally), roster, answering);
+    let read = slots::report((&*admin.kv, &admin.tally), view.roster.as_ref()?, answering);
     let slots = tokio::time::timeout(READ_WITHIN, read).await.ok()?.ok()?;
     let figures = slots.iter().find(|slot| slot.slot == running.slot).and_then(|slot| slot.zones.get(&zone));
     Some(figures.map_or(0, |figures| figures.frozen))
 }
 
-async fn gather(admin: &AdminContext) -> Result<(View, Answering)> {
+async fn gather(admin: &AdminContext, zone: ZoneId) -> Result<(View, Answering)> {
     let kv = &*admin.kv;
     let (zones, event, nodes) = tokio::join!(read_zones(kv), in_time(records::event(kv)), ask_nodes(admin));
     let zones = zones?;
     let event = event?.map(|event| event.record);
     let answering = slots::answering(&nodes);
+    let health = judge_zones(admin, &nodes);
     // Without an event no file is at stake.
-    let roster = event.as_ref().map(|event| admin.roster(event.edition())).transpose()?;
-    // A node that does not answer does not serve, whatever it said before.
-    let view =
-        |NodeReport { serving, waiting_for, verified, .. }| NodeView { serving, waiting_for, verified };
-    let nodes = nodes.into_iter().map(|(node, report)| (node, report.map(view).unwrap_or_default()));
-    Ok((View { zones, event, roster, nodes: nodes.collect(), now: admin.clock.now() }, answering))
+    let roster = match event.as_ref().map(|event| admin.roster(event.edition())).transpose() {
+        // This node may have missed a push. That must not hold up the failover of a lost zone.
+        Err(_) if health.get(&zone).is_some_and(|own| own.health == ZoneHealth::Lost) => None,
+        roster => roster?,
+    };
+    let view = |NodeReport { waiting_for, verified, .. }| NodeView { waiting_for, verified };
+    let nodes = nodes.into_iter().filter_map(|(node, report)| Some((node, view(report?))));
+    Ok((View { zones, event, roster, health, nodes: nodes.collect(), now: admin.clock.now() }, answering))
 }
 
 async fn in_time<T>(read: impl Future<Output = Result<T, RecordError>>) -> Result<T> {

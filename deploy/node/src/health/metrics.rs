@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use access::status::NodeStatus;
-use admin::api::NodeReport;
+use admin::api::{NodeReport, ZoneHealth};
+use admin::cluster::health::Judgements;
+use admin::config::SYSTEM_GROUP;
 use admin::connection::votes;
 use futures_util::future::join_all;
 use queue::api::Stats;
@@ -19,6 +21,7 @@ use world::metrics::{Page, label};
 
 use crate::context::AdminContext;
 use crate::health::payouts::{read_builds, write_builds, write_payer};
+use crate::health::survey::{ask_nodes, judge_zones};
 
 /// Time that a partition without a quorum may hold up the answer.
 const QUEUE_WITHIN: Duration = Duration::from_secs(1);
@@ -44,7 +47,9 @@ impl AdminContext {
         write_packets(&mut page, &access);
         self.write_logins(&mut page, &access);
         self.write_opens(&mut page, &access);
-        let (queue, builds) = tokio::join!(self.led_partitions(), read_builds(self));
+        let (queue, builds, zones) =
+            tokio::join!(self.led_partitions(), read_builds(self), self.judged_zones(&report));
+        write_zones(&mut page, &zones);
         write_queue(&mut page, queue);
         write_builds(&mut page, &builds, self.clock.now());
         write_payer(&mut page, report.payer.as_ref());
@@ -94,6 +99,16 @@ impl AdminContext {
         led.reduce(|sum, stats| sum.plus(&stats))
     }
 
+    /// Judges the zones if this node leads the system group. A node that is cut off would call the others lost.
+    async fn judged_zones(&self, report: &NodeReport) -> Judgements {
+        let system = report.groups.iter().find(|group| group.group == SYSTEM_GROUP.0);
+        if system.is_none_or(|group| group.leader != Some(self.node)) {
+            return Judgements::new();
+        }
+        let nodes = ask_nodes(self).await;
+        judge_zones(self, &nodes)
+    }
+
     fn write_node(&self, page: &mut Page, report: &NodeReport) {
         let voteless = votes::lacking(report, &[report]).len();
         let ahead = report.wall_ahead_ms as f64 / 1_000.0;
@@ -129,6 +144,16 @@ impl AdminContext {
         let help = "Lease requests rejected because the consumer held too many messages.";
         page.figure("hongbao_queue_leases_refused_total", help, leases_refused);
     }
+}
+
+/// Writes the zones' health. The label is not `zone`, which scrapers often give to each target.
+fn write_zones(page: &mut Page, zones: &Judgements) {
+    let are =
+        |health: ZoneHealth| zones.iter().map(move |(zone, own)| (zone, u8::from(own.health == health)));
+    let help = "1 if the zone can neither vote, hold its groups, issue nor open.";
+    page.by("of", "hongbao_zone_lost", help, are(ZoneHealth::Lost));
+    let help = "1 if the zone can do only some of its duties.";
+    page.by("of", "hongbao_zone_degraded", help, are(ZoneHealth::Degraded));
 }
 
 fn write_packets(page: &mut Page, access: &NodeStatus) {

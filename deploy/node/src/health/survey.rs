@@ -1,10 +1,11 @@
-//! Asks every node of the cluster for its report.
+//! Asks every node of the cluster for its report, and judges the zones by the answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::NodeReport;
+use admin::cluster::health::{self, Judgements, Layout};
 use admin::connection::votes;
 use admin::http::{admin_call, client_of};
 use bytes::Bytes;
@@ -31,4 +32,10 @@ pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<N
     let mut nodes: BTreeMap<_, _> = futures_util::future::join_all(asks).await.into_iter().collect();
     votes::check(nodes.values_mut().flatten().collect());
     nodes
+}
+
+/// Judges the zones by the answers to [`ask_nodes`].
+pub(crate) fn judge_zones(admin: &AdminContext, nodes: &BTreeMap<NodeId, Option<NodeReport>>) -> Judgements {
+    let reports: Vec<&NodeReport> = nodes.values().flatten().collect();
+    health::judge(&Layout::of(&admin.nodes.cluster()), &reports)
 }

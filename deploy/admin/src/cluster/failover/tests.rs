@@ -6,6 +6,10 @@ use ticket::sign::SigningKey;
 use world::Epoch;
 
 use super::*;
+use crate::cluster::health::tests::without;
+use crate::cluster::health::{Advice, advise};
+
+const B_IS_SILENT: &str = "\nb1 does not answer\nb2 does not answer\nb3 does not answer\nb4 does not answer";
 
 fn zone(text: &str) -> ZoneId {
     text.parse().expect("a zone")
@@ -37,7 +41,7 @@ pub(crate) fn roster(files: Vec<FileEntry>) -> Roster {
     from_value(roster).expect("a roster")
 }
 
-/// Two slots, 100..200 and 300..400; file 0 is b1's in the first, file 1 in the second. b1 does not answer.
+/// Two slots, 100..200 and 300..400; file 0 is b1's in the first, file 1 in the second. Zone b is lost.
 fn world(now: u64) -> View {
     let record = json!({ "format": FORMAT, "state": "active", "epoch": 3, "reason": "", "at_ms": 0 });
     let record: ZoneRecord = from_value(record).expect("a zone");
@@ -49,18 +53,19 @@ fn world(now: u64) -> View {
     });
     let event: EventRecord = from_value(event).expect("an event");
     let roster = roster(vec![entry(0, 0, ["b1", "c1", "a1"]), entry(1, 1, ["b1", "c1", "a1"])]);
-    let well = NodeView { serving: true, verified: vec![FileNo(0), FileNo(1)], ..NodeView::default() };
+    let well = NodeView { verified: vec![FileNo(0), FileNo(1)], ..NodeView::default() };
     View {
         zones: ["a", "b", "c"].map(|name| (zone(name), at(7, record.clone()))).into(),
         event: Some(event),
         roster: Some(roster),
-        nodes: [(node("a1"), well.clone()), (node("b1"), NodeView::default()), (node("c1"), well)].into(),
+        nodes: [(node("a1"), well.clone()), (node("c1"), well)].into(),
+        health: without("b"),
         now: UnixMs(now),
     }
 }
 
-fn b1_serves(world: &mut View, serving: bool) {
-    world.nodes.get_mut(&node("b1")).expect("b1").serving = serving;
+fn b_serves(world: &mut View, serving: bool) {
+    world.health = without(if serving { "" } else { "b" });
 }
 
 fn b_failed(world: &mut View) {
@@ -102,10 +107,10 @@ fn a_zone_that_serves_is_failed_over_by_force_only() {
     let mut world = world(150);
     assert_eq!(failover(&world, "c"), Err(Guard::Serves(zone("c"))));
     let forced = |world: &View| decide(world, zone("c"), &asked("5e7", true), ZoneState::Failed);
-    let why = "\nb1 does not answer".to_owned();
+    let why = B_IS_SILENT.to_owned();
     let no_quorum = Guard::TooFewHealthy { zone: zone("c"), healthy: 1, why };
     assert_eq!(forced(&world), Err(no_quorum), "force does not take a quorum away");
-    b1_serves(&mut world, true);
+    b_serves(&mut world, true);
     assert_eq!(committed(forced(&world)).record.state, ZoneState::Failed);
 }
 
@@ -118,11 +123,11 @@ fn a_command_that_arrives_after_others_is_turned_down() {
         world.zones.insert(zone("b"), at(8, committed(b(&world, &name, ZoneState::Failed)).record));
         assert!(b(&world, &name, ZoneState::Failed).is_ok_and(|operation| operation.is_done));
         assert_eq!(b(&world, &name, ZoneState::Active), Err(Guard::Superseded(zone("b"))));
-        b1_serves(&mut world, true);
+        b_serves(&mut world, true);
         let restored = committed(b(&world, &back, ZoneState::Active));
         assert!(restored.record.operations.len() <= OPERATIONS_KEPT);
         world.zones.insert(zone("b"), at(9, restored.record));
-        b1_serves(&mut world, false);
+        b_serves(&mut world, false);
         assert_eq!(b(&world, &name, ZoneState::Failed), Err(Guard::Superseded(zone("b"))));
     }
 }
@@ -133,6 +138,7 @@ fn two_healthy_zones_remain_and_a_second_or_unknown_one_is_never_failed_over() {
     assert_eq!(failover(&world, "d"), Err(Guard::UnknownZone(zone("d"))));
     let waiting_for = Some("a vote of its disk".to_owned());
     world.nodes.insert(node("c1"), NodeView { waiting_for, ..NodeView::default() });
+    world.health = without("b c1");
     let why = "\nc1 waits for a vote of its disk".to_owned();
     let no_quorum = Guard::TooFewHealthy { zone: zone("b"), healthy: 1, why };
     assert_eq!(failover(&world, "b"), Err(no_quorum));
@@ -143,19 +149,67 @@ fn two_healthy_zones_remain_and_a_second_or_unknown_one_is_never_failed_over() {
 #[test]
 fn the_next_slots_copies_must_be_verified_where_they_are_needed() {
     let mut world = world(150);
+    b_serves(&mut world, true);
+    let forced = |world: &View| decide(world, zone("b"), &asked("5e7", true), ZoneState::Failed);
+    world.nodes.remove(&node("a1"));
+    assert!(forced(&world).is_ok(), "one copy is enough");
     world.nodes.get_mut(&node("c1")).expect("c1").verified.clear();
-    let refused = failover(&world, "b").expect_err("unverified copies");
+    let refused = forced(&world).expect_err("unverified copies");
     assert!(matches!(refused, Guard::CopiesUnverified { missing: 1, .. }), "{refused}");
     world.now = UnixMs(350);
-    assert!(failover(&world, "b").is_ok(), "in the last slot no further copies are needed");
+    assert!(forced(&world).is_ok(), "in the last slot no further copies are needed");
+}
+
+#[test]
+fn missing_copies_and_an_earlier_failover_are_only_warnings_for_a_lost_zone() {
+    let mut world = world(150);
+    world.nodes.clear();
+    world.zones.get_mut(&zone("c")).expect("zone c").record.state = ZoneState::Failed;
+    let warnings = committed(failover(&world, "b")).warnings.concat();
+    assert!(warnings.contains("`hongbao zone restore c`"), "{warnings}");
+    assert!(warnings.contains("`hongbao deploy push`"), "{warnings}");
+}
+
+#[test]
+fn dead_nodes_in_working_zones_change_no_guard() {
+    let mut world = world(150);
+    world.health = without("a2 a4 b c3");
+    assert_eq!(failover(&world, "a"), Err(Guard::Serves(zone("a"))));
+    assert_eq!(failover(&world, "c"), Err(Guard::Serves(zone("c"))));
+    committed(failover(&world, "b"));
+    b_failed(&mut world);
+    world.health = without("a2 b1 b3");
+    committed(restore(&world, "b"));
+}
+
+#[test]
+fn whichever_nodes_are_down_the_suggested_command_is_accepted() {
+    let nodes = ["a1", "a2", "a3", "b1", "b2", "b3", "c1", "c2", "c3"];
+    let mut world = world(150);
+    let mut suggestions = Vec::new();
+    for failed_over in [BTreeSet::new(), BTreeSet::from([zone("b")])] {
+        for bits in 0..1_usize << nodes.len() {
+            let silent = (0..nodes.len()).filter(|at| bits & (1 << at) != 0).map(|at| nodes[at]);
+            let silent = silent.collect::<Vec<_>>().join(" ");
+            world.health = without(&silent);
+            let Some(advice) = advise(&world.health, &failed_over, zone("b")) else { continue };
+            let decided =
+                if advice == Advice::Failover { failover(&world, "b") } else { restore(&world, "b") };
+            assert!(decided.is_ok_and(|operation| !operation.is_done), "{advice:?} without {silent}");
+            suggestions.push(advice);
+        }
+        b_failed(&mut world);
+    }
+    suggestions.dedup();
+    assert_eq!(suggestions, [Advice::Failover, Advice::Restore]);
 }
 
 #[test]
 fn a_zone_is_restored_when_it_serves_also_in_the_same_slot() {
     let mut world = world(150);
     b_failed(&mut world);
-    let why = "\nb1 does not answer".to_owned();
+    let why = B_IS_SILENT.to_owned();
     assert_eq!(restore(&world, "b"), Err(Guard::NotServing { zone: zone("b"), why }));
-    b1_serves(&mut world, true);
+    b_serves(&mut world, true);
     assert_eq!(committed(restore(&world, "b")).record.state, ZoneState::Active);
 }

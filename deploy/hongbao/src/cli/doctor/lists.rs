@@ -51,8 +51,14 @@ mod tests {
     fn found(file: &[&str], listed: &[&str], removed: &[&str]) -> String {
         let nodes = ids(listed).into_iter().map(|id| node(id, "host", Ports::DEFAULT)).collect();
         let settings = Digest::of(b"");
-        let view =
-            NodesReport { nodes, removed: ids(removed), settings, builds: BTreeSet::new(), has_left: false };
+        let view = NodesReport {
+            nodes,
+            removed: ids(removed),
+            added_again: BTreeSet::new(),
+            settings,
+            builds: BTreeSet::new(),
+            has_left: false,
+        };
         differences(&ids(file), &[("a1".parse().expect("a node"), view)]).concat()
     }
 

@@ -2,11 +2,12 @@
 //! `docs/operating/on-call.md`.
 //!
 //! Invariants: a command holds no text that came from the cluster, other than the names of zones and nodes.
-//! A stale figure's value raises no problem. A failover is suggested only while both other zones serve.
+//! A stale figure's value raises no problem. A failover is suggested only for a lost zone.
 
 use std::time::Duration;
 
-use admin::api::{EVENT_FILES, NodeReport};
+use admin::api::{EVENT_FILES, NodeReport, ZoneHealth};
+use admin::cluster::health::{self, Advice, Judgements};
 use admin::money::payout::unpaid;
 use node::cluster::timekeeper;
 use serde::Serialize;
@@ -90,7 +91,7 @@ pub(super) fn find(observed: &Observed, reports: &Reports, picture: &Picture, at
 }
 
 fn is_gone(zone: &ZoneView) -> bool {
-    matches!(zone.state, ZoneState::Lost | ZoneState::CutOff)
+    zone.health() == Some(ZoneHealth::Lost)
 }
 
 fn names(nodes: impl IntoIterator<Item = NodeId>) -> String {
@@ -105,6 +106,15 @@ impl Findings<'_> {
         let problem = Problem { kind, severity, en, zh, detail: None, command, role: None, machine: None };
         self.problems.push(problem);
         self.problems.last_mut().expect("it was just added")
+    }
+
+    /// Returns the command that `zone list` would suggest; none unless every zone can be judged from here.
+    fn advice(&self, zone: ZoneId) -> Option<Advice> {
+        let views = &self.picture.zones;
+        let zones: Option<Judgements> =
+            views.iter().map(|view| Some((view.zone, view.judgement.clone()?))).collect();
+        let failed_over = views.iter().filter(|view| view.is_failed_over).map(|view| view.zone);
+        health::advise(&zones?, &failed_over.collect(), zone)
     }
 
     fn check_quorum(&mut self) {
@@ -128,23 +138,29 @@ impl Findings<'_> {
             let zh = format!("本机无法连接园区 {zone}，但其他园区可以。");
             self.add(Warning, "zone_unseen", [&en, &zh], "zone list");
         }
+        if view.health() == Some(ZoneHealth::Degraded) {
+            let en = format!("Zone {zone} can do only part of its work. Bring its nodes back.");
+            let zh = format!("园区 {zone} 只能承担部分工作。请恢复其节点。");
+            let detail = view.judgement.as_ref().map(ToString::to_string);
+            self.add(Warning, "zone_degraded", [&en, &zh], "status").detail = detail;
+        }
         let mut others = self.picture.zones.iter().filter(|other| other.zone != zone);
-        if !is_gone(view) || view.is_failed_over || others.clone().any(is_gone) {
+        if !is_gone(view) || view.is_failed_over || others.any(is_gone) {
             return;
         }
         let (kind, reason, zh) = match view.state {
             ZoneState::CutOff => ("zone_cut_off", "is cut off", "与其他园区断开"),
-            _ => ("zone_lost", "is down", "已宕机"),
+            ZoneState::Lost => ("zone_lost", "is down", "已宕机"),
+            _ => ("zone_lost", "is lost", "已失效"),
         };
-        if others.all(|other| other.state == ZoneState::Serving && !other.is_failed_over) {
+        if self.advice(zone) == Some(Advice::Failover) {
             let en = format!("Zone {zone} {reason}. Send its users elsewhere, and fail it over.");
             let zh = format!("园区 {zone} {zh}。请将其用户引向其他园区，并执行故障切换。");
             let words = format!("zone failover {zone} --reason 'zone {zone} {reason}'");
             self.add(Critical, kind, [&en, &zh], &words).needs(Operator);
         } else {
-            let en =
-                format!("Zone {zone} {reason}. It can be failed over once both other zones are in service.");
-            let zh = format!("园区 {zone} {zh}。另外两个园区都正常服务后，才能执行故障切换。");
+            let en = format!("Zone {zone} {reason}. Check that both other zones are in service.");
+            let zh = format!("园区 {zone} {zh}。请先确认另外两个园区都在服务。");
             self.add(Critical, kind, [&en, &zh], "zone list");
         }
     }
@@ -152,14 +168,14 @@ impl Findings<'_> {
     /// Reminds of a failover or drain that is still in force.
     fn check_orders(&mut self, view: &ZoneView) {
         let zone = view.zone;
-        if view.is_failed_over && view.state == ZoneState::Serving {
-            let en = format!("Zone {zone} is healthy again, but gives no packets until it is restored.");
-            let zh = format!("园区 {zone} 已恢复正常，但切回之前不会发放红包。");
+        if self.advice(zone) == Some(Advice::Restore) {
+            let en = format!("Zone {zone} serves again, but gives no packets until it is restored.");
+            let zh = format!("园区 {zone} 已恢复服务，但切回之前不会发放红包。");
             let words = format!("zone restore {zone} --reason 'zone {zone} is back'");
             self.add(Warning, "zone_to_restore", [&en, &zh], &words).needs(Operator);
         } else if view.is_failed_over {
-            let en = format!("Zone {zone} is failed over. It can be restored once all its nodes serve.");
-            let zh = format!("园区 {zone} 已切出。其所有节点恢复服务后即可切回。");
+            let en = format!("Zone {zone} is failed over. It can be restored once it serves users.");
+            let zh = format!("园区 {zone} 已切出。恢复服务后即可切回。");
             self.add(Warning, "zone_failed_over", [&en, &zh], "status");
         }
         if view.is_drained {
@@ -173,7 +189,7 @@ impl Findings<'_> {
         let silent: Vec<&NodeView> =
             zone.nodes.iter().filter(|node| node.state == NodeState::Silent).collect();
         let Some(first) = silent.first().filter(|_| zone.state != ZoneState::Unseen) else { return };
-        let is_new_loss = zone.state == ZoneState::Partial && silent.iter().any(|node| node.is_voter);
+        let is_new_loss = zone.health() == Some(ZoneHealth::Degraded);
         let severity = if is_new_loss { Critical } else { Warning };
         let names = names(silent.iter().map(|node| node.node));
         let text = [&*format!("No answer from {names}."), &*format!("{names} 无应答。")];
@@ -210,7 +226,7 @@ impl Findings<'_> {
     fn check_links(&mut self) {
         let picture = self.picture;
         let serves = |id: &ZoneId| {
-            picture.zones.iter().any(|zone| zone.zone == *id && zone.state == ZoneState::Serving)
+            picture.zones.iter().any(|zone| zone.zone == *id && zone.health() == Some(ZoneHealth::Serving))
         };
         for link in &picture.links {
             if link.state == LinkState::Down && link.zones.iter().all(serves) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin::api::activity::BatchBalances;
+use admin::config::{SYSTEM_GROUP, all_roles};
 use admin::error::{ErrorKind, OpError};
 use serde_json::{Value, from_value, json};
 use ticket::control::{self, FORMAT};
@@ -10,7 +11,7 @@ use ticket::id::{BatchId, SlotNo};
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
 use ticket::steering::Released;
-use world::Epoch;
+use world::{Epoch, GroupId};
 
 use super::*;
 
@@ -65,11 +66,13 @@ fn roster() -> Roster {
 
 impl Scene {
     fn starting_at(second: u64) -> Scene {
-        let nodes = ALL.map(node).to_vec();
+        let nodes = ALL.map(node);
         let voters = nodes.iter().map(|node| (*node, String::new())).collect();
+        let roles = nodes.iter().map(|node| (*node, all_roles())).collect();
+        let layout = Layout { roles, groups: vec![SYSTEM_GROUP, GroupId(1)] };
         let options = " --dir gala".to_owned();
         let mut observed =
-            Observed::new(Setting { cluster: "gala".to_owned(), nodes, voters, options, is_dev: false });
+            Observed::new(Setting { cluster: "gala".to_owned(), layout, voters, options, is_dev: false });
         observed.roster.record(Ok(roster()), Duration::ZERO, SECOND);
         Scene {
             observed,
@@ -110,9 +113,13 @@ impl Scene {
             "group": 1, "name": "data 1", "leader": serving.then_some("a1"), "term": 1, "applied_index": 1,
             "last_index": 1, "voters": ALL,
         });
+        let system = json!({
+            "group": SYSTEM_GROUP.0, "name": "system", "leader": serving.then_some("c1"), "term": 1,
+            "applied_index": 1, "last_index": 1, "voters": ALL,
+        });
         json!({
             "node": name, "member": name, "serving": serving, "waiting_for": (!serving).then_some("an election"),
-            "boot_epoch": boot_epoch, "groups": [group], "slots": { "0": { "issued": 3 * seconds, "held": 0 } },
+            "boot_epoch": boot_epoch, "groups": [group, system], "slots": { "0": { "issued": 3 * seconds, "held": 0 } },
             "verified": [], "wall_ahead_ms": 0,
             "activity": {
                 "now_ms": self.second * 1_000, "build": BUILD, "shakes": 100 * seconds, "opens": 3 * seconds,
@@ -241,6 +248,22 @@ fn a_zone_that_is_cut_off_is_offered_for_failover_and_for_restore_once_it_is_bac
     scene.cut_off.clear();
     scene.pass(1, &ALL);
     assert_eq!(scene.commands(), ["hongbao zone restore b --reason 'zone b is back' --dir gala"]);
+}
+
+#[test]
+fn dead_nodes_in_working_zones_hold_up_neither_the_failover_nor_the_restore() {
+    let mut scene = Scene::running();
+    for dead in ["a2", "b2"].map(node) {
+        scene.observed.setting.layout.roles.insert(dead, all_roles());
+        scene.observed.nodes.insert(dead, Watched::default());
+        let refused = OpError::new(ErrorKind::Unavailable, "refused");
+        scene.observed.hear(dead, Err(refused), scene.now().uptime, SECOND);
+    }
+    scene.pass(5, &["a1", "c1"]);
+    assert_eq!(scene.commands()[0], "hongbao zone failover b --reason 'zone b is down' --dir gala");
+    scene.fail_over("b");
+    scene.pass(1, &ALL);
+    assert_eq!(scene.kinds(), ["node_silent", "zone_to_restore", "node_silent"]);
 }
 
 #[test]

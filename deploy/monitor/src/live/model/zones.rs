@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::api::activity::LinkReport;
-use admin::api::{GroupReport, NodeReport};
+use admin::api::{GroupReport, Judgement, NodeReport, ZoneHealth};
+use admin::cluster::health;
 use admin::config::{CONTROL_GROUP, GroupList, SYSTEM_GROUP};
 use serde::Serialize;
 use ticket::control;
@@ -25,6 +26,7 @@ const STORES: [(&str, &str); 4] =
 
 pub(super) type Reports = BTreeMap<NodeId, NodeReport>;
 
+/// The way in which a zone's nodes answer the observer. What the zone can do is its [`Judgement`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ZoneState {
@@ -63,10 +65,19 @@ pub enum LinkState {
 pub struct ZoneView {
     pub zone: ZoneId,
     pub state: ZoneState,
+    /// Absent while the observer cannot tell.
+    #[serde(flatten)]
+    pub judgement: Option<Judgement>,
     pub is_failed_over: bool,
     pub is_drained: bool,
     pub rates: Option<Rates>,
     pub nodes: Vec<NodeView>,
+}
+
+impl ZoneView {
+    pub fn health(&self) -> Option<ZoneHealth> {
+        self.judgement.as_ref().map(|judgement| judgement.health)
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -141,7 +152,8 @@ pub fn hindrance(report: &NodeReport) -> Option<String> {
 }
 
 pub(super) fn zones(observed: &Observed, reports: &Reports, at: Duration) -> Vec<ZoneView> {
-    let view = |zone: ZoneId| {
+    let judgements = health::judge(&observed.setting.layout, &reports.values().collect::<Vec<_>>());
+    let view = |(zone, judgement): (ZoneId, Judgement)| {
         let watched = observed.nodes.iter().filter(|(node, _)| node.zone() == zone);
         let nodes: Vec<NodeView> =
             watched.map(|(node, watched)| node_view(observed, *node, watched, reports)).collect();
@@ -150,16 +162,19 @@ pub(super) fn zones(observed: &Observed, reports: &Reports, at: Duration) -> Vec
         let is_told = || reports_in(reports, zone).any(|report| report.failed_over);
         let last = observed.records.last().and_then(|records| records.zones.get(&zone));
         let is_failed = |record: &control::ZoneRecord| record.state == control::ZoneState::Failed;
+        let state = zone_state(observed, reports, (zone, &nodes), at);
+        let is_seen = state != ZoneState::Unseen && nodes.iter().all(|node| node.state != NodeState::Unknown);
         ZoneView {
             zone,
-            state: zone_state(observed, reports, (zone, &nodes), at),
+            state,
+            judgement: (is_seen || judgement.health == ZoneHealth::Serving).then_some(judgement),
             is_failed_over: record.map_or_else(|| last.is_some_and(is_failed) || is_told(), is_failed),
             is_drained: reports_in(reports, zone).any(|report| report.drained),
             rates: nodes.iter().filter_map(|node| node.rates).reduce(Rates::plus),
             nodes,
         }
     };
-    zone_ids(observed).into_iter().map(view).collect()
+    judgements.into_iter().map(view).collect()
 }
 
 fn zone_ids(observed: &Observed) -> BTreeSet<ZoneId> {

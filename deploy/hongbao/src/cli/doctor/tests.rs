@@ -1,0 +1,98 @@
+//! Each flaw is found by its own check.
+
+use admin::error::OpError;
+
+use super::*;
+
+fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)> {
+    let cluster = Digest::of(b"ours");
+    let mut checks = Checks::default();
+    let mut machine = MachineReport {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster,
+        descriptors: DESCRIPTORS_MIN,
+        disk_bytes: 100 << 30,
+        disk_free_bytes: 10 << 30,
+        sync_us: SYNC_US_MAX,
+        plain_keys: 0,
+    };
+    change(&mut machine);
+    check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster, &[]);
+    checks
+        .0
+        .iter()
+        .filter(|line| line.verdict != Verdict::Ok)
+        .map(|line| (line.check, line.verdict))
+        .collect()
+}
+
+#[test]
+fn each_flaw_of_a_machine_is_found_by_its_check_alone() {
+    assert_eq!(found(|_| {}), []);
+    assert_eq!(found(|it| it.cluster = Digest::of(b"")), [("cluster.toml", Verdict::Warn)]);
+    assert_eq!(found(|it| it.descriptors -= 1), [("open files", Verdict::Warn)]);
+    assert_eq!(found(|it| it.plain_keys = 1), [("wrapping", Verdict::Warn)]);
+    assert_eq!(found(|it| it.sync_us += 1), [("disk speed", Verdict::Warn)]);
+    assert_eq!(found(|it| it.disk_free_bytes = 9 << 30), [("disk space", Verdict::Warn)]);
+    assert_eq!(found(|it| it.disk_free_bytes = 1 << 20), [("disk space", Verdict::Fail)]);
+}
+
+fn program(commit: Option<&str>, store: u32) -> Program {
+    let formats = BTreeMap::from([("store".to_owned(), store), ("ticket_file".to_owned(), 2)]);
+    Program { version: "0.2.0".to_owned(), commit: commit.map(str::to_owned), formats }
+}
+
+/// Returns what is said about the programs when a1 runs this command's, and b1 the given one.
+fn said_of(b1: Option<Program>) -> Vec<String> {
+    let own = program(Some("aaaa"), 3);
+    let node = |name: &str| name.parse().expect("a node");
+    let mut checks = Checks::default();
+    check_programs(&mut checks, &[(node("a1"), Some(own.clone())), (node("b1"), b1)], &own);
+    checks.0.into_iter().map(|line| line.detail).collect()
+}
+
+#[test]
+fn nodes_that_run_the_same_program_show_its_commit_and_formats() {
+    let said = said_of(Some(program(Some("aaaa"), 3)));
+    assert_eq!(said, ["all run 0.2.0 (commit aaaa)", "all write store 3, ticket file 2"]);
+}
+
+#[test]
+fn a_node_with_another_commit_or_format_is_named() {
+    let check = |b1: Option<Program>, beginnings: [&str; 2]| {
+        let said = said_of(b1);
+        assert_eq!(said.len(), 2, "{said:?}");
+        for (line, beginning) in said.iter().zip(beginnings) {
+            assert!(line.starts_with(beginning), "{line}");
+        }
+    };
+    check(Some(program(Some("bbbb"), 3)), ["b1: it runs 0.2.0 (commit bbbb)", "all write"]);
+    let formats = "b1: it writes store 4 where this command's program writes store 3";
+    check(Some(program(None, 4)), ["b1: it runs 0.2.0 (no commit: built outside git)", formats]);
+    check(None, ["b1: it runs 0.1.0", "b1: it does not report its formats"]);
+}
+
+#[test]
+fn what_was_not_measured_is_not_sound() {
+    let mut checks = Checks::default();
+    let full = OpError::new(ErrorKind::Other, "no space left");
+    check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""), &[]);
+    assert_eq!(checks.0.len(), 1, "{checks:?}");
+    assert!(checks.0[0].verdict == Verdict::Fail, "{checks:?}");
+}
+
+#[test]
+fn two_treasurers_need_tokens_that_outlast_a_month() {
+    let check = |people: &[(PersonRole, u64)]| {
+        let person = |&(role, days): &(PersonRole, u64)| {
+            let expires_ms = UnixMs(days * 86_400_000);
+            (days.to_string(), Person { format: 1, role, token: Digest::of(b""), expires_ms })
+        };
+        treasurers(&people.iter().map(person).collect(), UnixMs(1)).map(|(verdict, _)| verdict)
+    };
+    let treasurer = PersonRole::Treasurer;
+    let operator = PersonRole::Operator;
+    assert_eq!(check(&[(treasurer, 90), (treasurer, 31), (treasurer, 0)]), None);
+    assert_eq!(check(&[(treasurer, 90), (treasurer, 29)]), Some(Verdict::Warn));
+    assert_eq!(check(&[(treasurer, 90), (treasurer, 0), (operator, 91)]), Some(Verdict::Fail));
+}
