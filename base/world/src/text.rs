@@ -39,9 +39,12 @@ pub fn normalized(file: &[u8]) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(with_unix_lines(text).into_bytes())
 }
 
+/// Bytes of a text file. The largest is an export of the audit journal.
+const TEXT_BYTES_MAX: u64 = 256 << 20;
+
 /// Reads a text file, [`normalized`].
 pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<String> {
-    let text = normalized(&disk.read(path)?);
+    let text = normalized(&disk.read_at_most(path, TEXT_BYTES_MAX)?);
     let text = str::from_utf8(&text).map_err(|error| {
         let line = 1 + text[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
         let message = format!("line {line} is not UTF-8 text; save the file as UTF-8");

@@ -3,7 +3,6 @@
 //!
 //! Invariant: a [`Plan`] has no findings, so later steps can rely on every rule checked here.
 
-use std::fmt::Display;
 use std::path::Path;
 
 use jiff::civil::Date;
@@ -59,13 +58,8 @@ pub fn load(disk: &dyn Disk, budget: &Path, script: &Path) -> Result<Plan, Check
 
 /// Reads a file unless it is larger than `bytes_max`.
 fn read(disk: &dyn Disk, path: &Path, bytes_max: u64) -> Result<Vec<u8>, CheckError> {
-    let failed = |cause: &dyn Display| CheckError::Read(format!("{}: {cause}", path.display()));
-    let length = disk.load(path).and_then(|file| file.len()).map_err(|error| failed(&error))?;
-    if length > bytes_max {
-        let cure = "name the right file, or remove what does not belong to the plan";
-        return Err(failed(&format!("it is larger than {} MiB; {cure}", bytes_max >> 20)));
-    }
-    disk.read(path).map_err(|error| failed(&error))
+    disk.read_at_most(path, bytes_max)
+        .map_err(|error| CheckError::Read(format!("{}: {error}", path.display())))
 }
 
 /// Parses and checks (name, bytes) of a budget and of a script.

@@ -5,15 +5,22 @@
 use crate::delimited::{Cleaning, Dialect, Rows};
 use crate::encoding::{self, SAVE_AS_UTF8};
 use crate::error::{Fault, Place, ReadError};
-use crate::row::Row;
-use crate::workbook::{self, Workbook};
+use crate::html;
+use crate::row::{Cell, Form, Row};
+use crate::workbook::{self, Limits, Workbook};
 
 /// Rows above a header.
 pub const TITLE_ROWS_MAX: usize = 100;
 pub const SHEET_COLUMNS_MAX: usize = 1024;
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// Bytes of all parts of a workbook, unpacked: about three million rows.
-const UNPACKED_BYTES_MAX: u64 = 2 << 30;
+/// Banks' delimiters of several characters, and the one character that stands in for them.
+const LONG_DELIMITERS: [&str; 3] = ["|!|", "|!", "|@|"];
+const UNIT_SEPARATOR: u8 = 0x1f;
+/// Room for about a million rows of payments.
+const WORKBOOK_LIMITS: Limits =
+    Limits { unpacked_bytes_max: 2 << 30, held_bytes_max: 352 << 20, row_bytes: 160 };
+/// Text in one row of a workbook, which stores equal texts once.
+const ROW_BYTES_MAX: usize = 1 << 20;
 
 /// The content of a file.
 pub enum Grid {
@@ -33,6 +40,7 @@ impl Grid {
         let is_utf8 = !bytes.contains(&0) && str::from_utf8(&bytes).is_ok();
         match decoded.doubt.filter(|_| !is_utf8) {
             Some(doubt) => Err(Fault::new(doubt.message, SAVE_AS_UTF8).at(Place::line(doubt.line))),
+            None if html::is_page(&decoded.text) => html::to_csv(&decoded.text).map(Grid::Text),
             None => Ok(Grid::Text(decoded.text)),
         }
     }
@@ -44,12 +52,18 @@ impl Grid {
             Grid::Text(text) => text,
             Grid::Workbook(bytes) => return read_workbook(bytes, see),
         };
-        let has_header = |delimiter: &u8| {
+        let has_header = |text: &str, delimiter: u8| {
             let mut is_found = false;
-            let top = read_text(text, *delimiter, TITLE_ROWS_MAX + 1, &mut |row| is_found |= is_header(row));
+            let top = read_text(text, delimiter, TITLE_ROWS_MAX + 1, &mut |row| is_found |= is_header(row));
             top.is_ok() && is_found
         };
-        let delimiter = DELIMITERS.into_iter().find(has_header).unwrap_or(b',');
+        for long in LONG_DELIMITERS.into_iter().filter(|long| text.contains(long)) {
+            let text = text.replace(long, &char::from(UNIT_SEPARATOR).to_string());
+            if has_header(&text, UNIT_SEPARATOR) {
+                return read_text(&text, UNIT_SEPARATOR, usize::MAX, see);
+            }
+        }
+        let delimiter = DELIMITERS.into_iter().find(|delimiter| has_header(text, *delimiter)).unwrap_or(b',');
         read_text(text, delimiter, usize::MAX, see)
     }
 }
@@ -65,19 +79,36 @@ fn read_text(text: &str, delimiter: u8, rows_max: usize, see: &mut dyn FnMut(&Ro
 }
 
 fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<(), ReadError> {
-    let mut workbook = Workbook::open(bytes, UNPACKED_BYTES_MAX)?;
+    let mut workbook = Workbook::within(bytes, WORKBOOK_LIMITS)?;
     let epoch = Some(workbook.epoch());
     for tab in workbook.tabs().into_iter().filter(|tab| tab.has_cells && tab.is_visible) {
         let mut row = Row { sheet: Some(tab.name.as_str().into()), epoch, ..Row::default() };
+        let merged = workbook.merged(&tab.name)?;
+        // Cells that are merged downwards, each with its last row.
+        let mut spanning: Vec<(usize, Cell)> = Vec::new();
         for stored in workbook.cells(&tab.name)? {
             let (number, cell) = stored?;
             if number != row.number {
                 flush(&mut row, see);
                 row.number = number;
                 row.line = number;
+                spanning.retain(|(last, _)| *last >= number);
+                row.cells.extend(spanning.iter().map(|(_, cell)| cell.clone()));
             }
-            if row.cells.len() < SHEET_COLUMNS_MAX {
-                row.cells.push(cell);
+            if row.cells.len() >= SHEET_COLUMNS_MAX || row.cell(cell.column).is_some() {
+                continue;
+            }
+            // An amount that spans rows was not paid once for each.
+            if let Some(last) = merged.get(&(cell.column, number))
+                && !is_amount(&cell)
+            {
+                spanning.push((*last, cell.clone()));
+            }
+            let place = row.cells.partition_point(|other| other.column < cell.column);
+            row.cells.insert(place, cell);
+            if row.texts().map(|(_, text)| text.len()).sum::<usize>() > ROW_BYTES_MAX {
+                let message = format!("the row has more than {} MiB of text", ROW_BYTES_MAX >> 20);
+                return Err(Fault::new(message, "shorten its cells").at(Place::line(number)));
             }
         }
         flush(&mut row, see);
@@ -85,8 +116,23 @@ fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<(), ReadErro
     Ok(())
 }
 
+fn is_amount(cell: &Cell) -> bool {
+    Row { cells: vec![cell.clone()], ..Row::default() }.yuan(cell.column).is_ok()
+}
+
+/// Removes the backticks that some banks put before their cells. A single one may be part of a user's name.
+fn remove_backticks(row: &mut Row) {
+    if row.texts().filter(|(_, text)| text.starts_with('`')).count() > 1 {
+        for cell in row.cells.iter_mut().filter(|cell| cell.text.starts_with('`')) {
+            cell.text.remove(0);
+        }
+        row.cells.retain(|cell| !cell.text.is_empty() || cell.form != Form::Text);
+    }
+}
+
 /// Shows a row unless it is empty, and empties it.
 fn flush(row: &mut Row, see: &mut dyn FnMut(&Row)) {
+    remove_backticks(row);
     if !row.cells.is_empty() {
         see(row);
     }

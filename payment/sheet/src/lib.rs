@@ -14,6 +14,7 @@ pub mod delimited;
 pub mod encoding;
 pub mod error;
 pub mod grid;
+mod html;
 pub mod number;
 pub mod row;
 pub mod table;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use jiff::civil::Time;
+use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use world::UnixMs;
@@ -18,6 +18,7 @@ use crate::words;
 
 const MINUS_SIGNS: [char; 2] = ['-', '−'];
 const SECONDS_PER_DAY: f64 = 86_400.0;
+const COMPACT_TIME_DIGITS: usize = 14;
 const LETTERS: usize = 26;
 
 /// The way in which a cell stores its value.
@@ -158,6 +159,7 @@ impl Row {
             Some(epoch) => stored_time(&cell.text, epoch, zone),
             None => time(&cell.text, zone),
         };
+        let at = at.or_else(|| compact_time(&cell.text, zone));
         let hint = "write it with the year first, like 2027-02-06 20:15:00";
         at.map(Some).ok_or_else(|| format!("{} is not a time; {hint}", quoted(&cell.text)))
     }
@@ -193,6 +195,14 @@ fn time(text: &str, zone: &TimeZone) -> Option<UnixMs> {
         }
     };
     unix_ms(zone.to_timestamp(date::from_text(day)?.to_datetime(clock)).ok()?)
+}
+
+/// Reads `20270206201500` or `20270206 201500`.
+fn compact_time(text: &str, zone: &TimeZone) -> Option<UnixMs> {
+    let digits = text.replace(' ', "");
+    let local =
+        DateTime::strptime("%Y%m%d%H%M%S", &digits).ok().filter(|_| digits.len() == COMPACT_TIME_DIGITS)?;
+    unix_ms(zone.to_timestamp(local).ok()?)
 }
 
 /// Reads a workbook's number, whose fraction is the time of day.

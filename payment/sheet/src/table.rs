@@ -17,17 +17,17 @@ use world::disk::{Disk, Draft, RealDisk};
 use self::csv_text::cell;
 use crate::error::WriteError;
 
-pub struct Column {
-    pub name: &'static str,
+pub struct Column<'a> {
+    pub name: &'a str,
     /// Width in a workbook, in characters.
     pub width: u8,
 }
 
 /// The columns of a table, and the name of its sheet in a workbook.
 #[derive(Clone, Copy)]
-pub struct Layout {
+pub struct Layout<'a> {
     pub sheet: &'static str,
-    pub columns: &'static [Column],
+    pub columns: &'a [Column<'a>],
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -115,7 +115,7 @@ impl Write for Output {
 enum Encoder {
     Csv(Box<csv::Writer<BufWriter<Output>>>),
     Xlsx(Box<Sheets>, BufWriter<Output>),
-    JsonLines(&'static [Column], BufWriter<Output>),
+    JsonLines(Vec<String>, BufWriter<Output>),
 }
 
 pub struct TableFile {
@@ -172,7 +172,7 @@ impl Encoder {
         let mut output = BufWriter::new(Output(RealDisk.draft(path)?));
         Ok(match kind {
             FileKind::Csv => {
-                let names: Vec<&str> = layout.columns.iter().map(|column| column.name).collect();
+                let names: Vec<String> = layout.columns.iter().map(|column| heading(column.name)).collect();
                 write!(output, "{BYTE_ORDER_MARK}{}\r\n", names.join(","))?;
                 let mut builder = csv::WriterBuilder::new();
                 // All text is quoted: some spreadsheets also split at semicolons and tabs.
@@ -185,7 +185,10 @@ impl Encoder {
                     guarded(|| Sheets::new(folder.unwrap_or(Path::new(".")), layout, SHEET_ROWS_MAX))?;
                 Encoder::Xlsx(Box::new(sheets), output)
             }
-            FileKind::JsonLines => Encoder::JsonLines(layout.columns, output),
+            FileKind::JsonLines => Encoder::JsonLines(
+                layout.columns.iter().map(|column| column.name.to_owned()).collect(),
+                output,
+            ),
         })
     }
 
@@ -194,7 +197,7 @@ impl Encoder {
             Encoder::Csv(writer) => Ok(writer.write_record(cells.iter().map(|value| value.to_csv()))?),
             Encoder::Xlsx(sheets, _) => guarded(|| sheets.add(cells)),
             Encoder::JsonLines(columns, output) => {
-                let fields = columns.iter().map(|column| column.name).zip(cells);
+                let fields = columns.iter().zip(cells);
                 serde_json::Serializer::new(&mut *output).collect_map(fields)?;
                 output.write_all(b"\n")
             }
@@ -214,6 +217,16 @@ impl Encoder {
     }
 }
 
+/// Returns a column's name as a field of CSV.
+fn heading(name: &str) -> String {
+    let name = cell(name);
+    if name.contains([',', ';', '"', '\t', '\r', '\n']) {
+        format!("\"{}\"", name.replace('"', "\"\""))
+    } else {
+        name.into_owned()
+    }
+}
+
 /// Runs a call of the workbook's library, which panics when it cannot write its temporary file.
 fn guarded<T>(call: impl FnOnce() -> Result<T, XlsxError>) -> io::Result<T> {
     match catch_unwind(AssertUnwindSafe(call)) {
@@ -227,7 +240,9 @@ fn guarded<T>(call: impl FnOnce() -> Result<T, XlsxError>) -> io::Result<T> {
 /// A workbook that begins another sheet whenever one is full. Its rows wait in unnamed files, not in memory.
 struct Sheets {
     workbook: Workbook,
-    layout: Layout,
+    name: &'static str,
+    /// Names and widths.
+    columns: Vec<(String, u8)>,
     text: Format,
     yuan: Format,
     rows_max: u32,
@@ -242,23 +257,24 @@ impl Sheets {
         workbook.set_tempdir(folder)?;
         let text = Format::new().set_num_format(TEXT_FORMAT);
         let yuan = Format::new().set_num_format(YUAN_FORMAT);
-        let mut sheets = Sheets { workbook, layout, text, yuan, rows_max, rows: 0 };
+        let columns = layout.columns.iter().map(|column| (column.name.to_owned(), column.width)).collect();
+        let mut sheets = Sheets { workbook, name: layout.sheet, columns, text, yuan, rows_max, rows: 0 };
         sheets.begin_sheet()?;
         Ok(sheets)
     }
 
     fn begin_sheet(&mut self) -> Result<(), XlsxError> {
         let name = match self.workbook.worksheets_mut().len() {
-            0 => self.layout.sheet.to_owned(),
-            full => format!("{} {}", self.layout.sheet, full + 1),
+            0 => self.name.to_owned(),
+            full => format!("{} {}", self.name, full + 1),
         };
         let sheet = self.workbook.add_worksheet_with_constant_memory()?;
         sheet.set_name(name)?;
         sheet.set_freeze_panes(1, 0)?;
         let bold = Format::new().set_bold();
-        for (column, Column { name, width }) in (0..).zip(self.layout.columns) {
+        for (column, (name, width)) in (0..).zip(&self.columns) {
             sheet.set_column_width(column, *width)?;
-            sheet.write_string_with_format(0, column, *name, &bold)?;
+            sheet.write_string_with_format(0, column, name.as_str(), &bold)?;
         }
         self.rows = 0;
         Ok(())

@@ -5,26 +5,29 @@
 //!
 //! Invariant: numbers leave this module as decimal digits. Nothing is calculated with floats.
 
+mod archive;
+mod meter;
+
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::io::{self, Cursor, Read};
+use std::io::Cursor;
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
-use zip::ZipArchive;
 
+pub(crate) use self::archive::Limits;
+use self::archive::{COMPOUND_FILE_MAGIC, ZIP_MAGIC, unreadable};
 use crate::date::Epoch;
-use crate::error::{Fault, ReadError, quoted};
+use crate::error::ReadError;
 use crate::row::{Cell, Form};
 use crate::words;
 
-/// Bytes of a workbook's styles, unpacked. In memory they take many times as much.
-const STYLES_BYTES_MAX: u64 = 16 << 20;
-const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
-/// First bytes of `.xls`, of WPS's `.et`, and of any workbook with a password.
-const COMPOUND_FILE_MAGIC: &[u8] = b"\xd0\xcf\x11\xe0";
+/// Memory for the shared texts and styles of a workbook whose reader keeps all cells too.
+const HELD_BYTES_MAX: u64 = 96 << 20;
 
 /// A workbook whose archive is within its limits.
-pub struct Workbook<'a>(Xlsx<Cursor<&'a [u8]>>);
+pub struct Workbook<'a> {
+    xlsx: Xlsx<Cursor<&'a [u8]>>,
+    has_merged_cells: bool,
+}
 
 /// One sheet in the list of a workbook.
 pub struct Tab {
@@ -40,12 +43,17 @@ pub fn is_workbook(bytes: &[u8]) -> bool {
 
 impl<'a> Workbook<'a> {
     pub fn open(bytes: &'a [u8], unpacked_bytes_max: u64) -> Result<Workbook<'a>, ReadError> {
-        check_archive(bytes, unpacked_bytes_max)?;
-        Xlsx::new(Cursor::new(bytes)).map(Workbook).map_err(unreadable)
+        Workbook::within(bytes, Limits { unpacked_bytes_max, held_bytes_max: HELD_BYTES_MAX, row_bytes: 0 })
+    }
+
+    pub(crate) fn within(bytes: &'a [u8], limits: Limits) -> Result<Workbook<'a>, ReadError> {
+        let has_merged_cells = archive::measure(bytes, limits)?.has_merged_cells;
+        let xlsx = Xlsx::new(Cursor::new(bytes)).map_err(unreadable)?;
+        Ok(Workbook { xlsx, has_merged_cells })
     }
 
     pub fn epoch(&self) -> Epoch {
-        if self.0.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 }
+        if self.xlsx.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 }
     }
 
     pub fn tabs(&self) -> Vec<Tab> {
@@ -54,7 +62,7 @@ impl<'a> Workbook<'a> {
             is_visible: sheet.visible == SheetVisible::Visible,
             has_cells: sheet.typ == SheetType::WorkSheet,
         };
-        self.0.sheets_metadata().iter().map(tab).collect()
+        self.xlsx.sheets_metadata().iter().map(tab).collect()
     }
 
     /// Returns the cells of a sheet that hold something, each with the number of its row.
@@ -65,7 +73,7 @@ impl<'a> Workbook<'a> {
         &mut self,
         tab: &str,
     ) -> Result<impl Iterator<Item = Result<(usize, Cell), ReadError>>, ReadError> {
-        let mut reader = self.0.worksheet_cells_reader(tab).map_err(unreadable)?;
+        let mut reader = self.xlsx.worksheet_cells_reader(tab).map_err(unreadable)?;
         let mut next = move || -> Result<Option<(usize, Cell)>, ReadError> {
             while let Some(stored) = reader.next_cell_with_formula_metadata().map_err(unreadable)? {
                 let (row, column) = stored.pos;
@@ -81,50 +89,16 @@ impl<'a> Workbook<'a> {
     /// Returns the last row of each range of merged cells, by its column and first row.
     pub fn merged(&mut self, tab: &str) -> Result<BTreeMap<(usize, usize), usize>, ReadError> {
         let mut merged = BTreeMap::new();
-        for range in self.0.merge_cells_by_sheet_name(tab).map_err(unreadable)? {
+        if !self.has_merged_cells {
+            return Ok(merged);
+        }
+        for range in self.xlsx.merge_cells_by_sheet_name(tab).map_err(unreadable)? {
             let (first_row, column) = range.start;
             let (last_row, _) = range.end;
             merged.insert((column as usize, first_row as usize + 1), last_row as usize + 1);
         }
         Ok(merged)
     }
-}
-
-fn unreadable(cause: impl Into<Box<dyn Error + Send + Sync>>) -> ReadError {
-    let cause = cause.into();
-    let message = format!("this is not an .xlsx workbook, or it is damaged: {}", quoted(&cause.to_string()));
-    Fault::new(message, "open it in a spreadsheet and save it as .xlsx").of_file().caused_by(cause)
-}
-
-/// Refuses older formats, and an archive that unpacks to more than the limit, whatever sizes it declares.
-fn check_archive(bytes: &[u8], unpacked_max: u64) -> Result<(), ReadError> {
-    if bytes.starts_with(COMPOUND_FILE_MAGIC) {
-        let message = "this workbook is in an older format (.xls, .et) or has a password";
-        return Err(Fault::new(message, "save it as .xlsx without a password").of_file());
-    }
-    let too_large = |what: &str, limit: u64| {
-        let message = format!("{what} to more than {} MiB", limit >> 20);
-        Fault::new(message, "copy the table alone into a new workbook").of_file()
-    };
-    let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(unreadable)?;
-    let mut unpacked: u64 = 0;
-    for index in 0..archive.len() {
-        let part = archive.by_index(index).map_err(unreadable)?;
-        let declared = part.size();
-        unpacked = unpacked.saturating_add(declared);
-        if unpacked > unpacked_max {
-            return Err(too_large("the workbook unpacks", unpacked_max));
-        }
-        let is_styles = part.name().is_ok_and(|name| name.to_ascii_lowercase().ends_with("styles.xml"));
-        if is_styles && declared > STYLES_BYTES_MAX {
-            return Err(too_large("the workbook's styles unpack", STYLES_BYTES_MAX));
-        }
-        let found = io::copy(&mut part.take(declared + 1), &mut io::sink()).map_err(unreadable)?;
-        if found != declared {
-            return Err(unreadable("a part has another size than it declares"));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the text and the form of a cell; `None` if it is empty.
@@ -150,3 +124,6 @@ fn content(value: &DataRef<'_>, is_formula: bool) -> Option<(String, Form)> {
     let is_placeholder = is_formula && text == "0";
     Some((text, if is_placeholder { Form::Uncalculated } else { form }))
 }
+
+#[cfg(test)]
+mod tests;

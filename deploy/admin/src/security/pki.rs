@@ -82,7 +82,7 @@ impl Authority {
     pub fn open(dir: &Path) -> Result<Authority, OpError> {
         let read = |name: &str| {
             let path = dir.join(name);
-            let bytes = std::fs::read(&path);
+            let bytes = RealDisk.read(&path);
             bytes.context(ErrorKind::NotFound, format_args!("reading {} of the authority", path.display()))
         };
         let doing = || format!("the authority in {}", dir.display());
@@ -132,7 +132,7 @@ impl Authority {
         let key = KeyPair::generate_for(KEYS).context(ErrorKind::Other, doing)?;
         let certificate = params.self_signed(&key).context(ErrorKind::Other, doing)?;
         let believed = format!("{}{before}", certificate.pem());
-        let was_wrapped = std::fs::read(dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
+        let was_wrapped = RealDisk.read(&dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
         ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
             "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps \
              it"

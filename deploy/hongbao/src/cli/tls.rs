@@ -3,7 +3,6 @@
 //! Invariant: a private key is written only to its holder's folder, and is never printed.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use admin::api::{NodeReport, RevokeRequest};
@@ -184,7 +183,7 @@ fn read(files: &[PathBuf]) -> Result<Vec<Certificate>> {
     let mut certificates = Vec::new();
     for file in files {
         let doing = || format!("reading {}", file.display());
-        let text = fs::read(file).context(ErrorKind::NotFound, doing())?;
+        let text = RealDisk.read(file).context(ErrorKind::NotFound, doing())?;
         let chain = Certificate::read_all(&text).context(ErrorKind::Invalid, doing())?;
         // The rest of the chain is the certificates of its CAs.
         certificates.extend(chain.into_iter().next());

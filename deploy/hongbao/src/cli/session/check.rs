@@ -46,10 +46,16 @@ struct Report {
     nodes: Vec<NodeVerdict>,
 }
 
+/// Bytes of standard input that may hold a token.
+const INPUT_BYTES_MAX: u64 = 1 << 20;
+
 /// Runs `session check`. Exits with 8 if a node rejects the token, and 6 if no node answers.
 pub(super) async fn run(token: &str, target: &Target, format: Format) -> Result<()> {
     let text = match token {
-        "-" => std::io::read_to_string(std::io::stdin()).context(ErrorKind::Invalid, "reading the token")?,
+        "-" => {
+            let bytes = world::disk::read_at_most(std::io::stdin(), INPUT_BYTES_MAX);
+            String::from_utf8_lossy(&bytes.context(ErrorKind::Invalid, "reading the token")?).into_owned()
+        }
         token => token.to_owned(),
     };
     let token = bare_token(&text);

@@ -1,0 +1,185 @@
+//! Estimates the memory that calamine needs for a workbook, with the XML parser that calamine uses.
+//!
+//! Bytes do not bound it: calamine copies a font's name into every style, and an empty element becomes a record.
+//! A part may have any name, so elements count wherever they stand.
+//!
+//! Invariant: the meter holds one XML event at a time, and stops at the first limit that is exceeded.
+
+use std::collections::BTreeSet;
+use std::io::{BufReader, Read};
+
+use quick_xml::errors::{Error, IllFormedError};
+use quick_xml::events::{BytesStart, Event};
+use quick_xml::reader::Reader;
+
+use crate::error::{Fault, ReadError};
+
+const EVENT_BYTES_MAX: u64 = 16 << 20;
+/// Text of one cell. A spreadsheet allows 32,767 characters.
+const CELL_BYTES_MAX: u64 = 1 << 20;
+const DEPTH_MAX: usize = 256;
+const ELEMENT_NAME_BYTES_MAX: usize = 256;
+const LINK_BYTES_MAX: u64 = 16 << 10;
+/// Bytes of an old drawing that is not well-formed, as Excel writes them.
+const LOOSE_PART_BYTES_MAX: u64 = 128 << 10;
+/// Memory of a shared text or a merged range, without its characters.
+const SMALL_RECORD_BYTES: u64 = 64;
+/// Memory of a style, a font, a name or a link, without its characters.
+const RECORD_BYTES: u64 = 384;
+/// Texts that are copied into a style: the font's name and family, and the number format.
+const TEXTS_PER_STYLE: u64 = 3;
+
+pub(super) struct Meter {
+    pub has_merged_cells: bool,
+    held_bytes: u64,
+    held_bytes_max: u64,
+    row_bytes: u64,
+}
+
+/// The state within one part.
+#[derive(Default)]
+struct Part {
+    depth: usize,
+    /// The outermost open element whose texts calamine joins.
+    gathering: Option<Gathering>,
+    /// Bytes of the longest font or number format so far.
+    longest_style_text: u64,
+    has_cell_styles: bool,
+    /// The ids or the files that sheets have named.
+    named: BTreeSet<String>,
+}
+
+struct Gathering {
+    depth: usize,
+    bytes: u64,
+}
+
+pub(super) fn too_large(message: String) -> ReadError {
+    Fault::new(message, "copy the table alone into a new workbook, or save it as CSV").of_file()
+}
+
+fn damaged(what: &str) -> ReadError {
+    let message = format!("this is not an .xlsx workbook, or it is damaged: {what}");
+    Fault::new(message, "open it in a spreadsheet and save it as .xlsx").of_file()
+}
+
+impl Meter {
+    pub fn new(held_bytes_max: u64, row_bytes: u64) -> Meter {
+        Meter { has_merged_cells: false, held_bytes: 0, held_bytes_max, row_bytes }
+    }
+
+    /// Measures a part as far as it is XML. calamine can read no further.
+    pub fn add_part(&mut self, name: &str, size: u64, content: &mut dyn Read) -> Result<(), ReadError> {
+        let mut reader = Reader::from_reader(BufReader::new(content).take(0));
+        reader.config_mut().expand_empty_elements = true;
+        reader.config_mut().check_end_names = !name.ends_with(".vml") || size > LOOSE_PART_BYTES_MAX;
+        let mut part = Part::default();
+        let mut keeps_texts = false;
+        let mut buffer = Vec::new();
+        loop {
+            buffer.clear();
+            reader.get_mut().set_limit(EVENT_BYTES_MAX);
+            let event = reader.read_event_into(&mut buffer);
+            let len = EVENT_BYTES_MAX - reader.get_ref().limit();
+            if len == EVENT_BYTES_MAX {
+                return Err(damaged("a text in it does not end"));
+            }
+            match event {
+                Ok(Event::Start(element)) => {
+                    keeps_texts |= matches!(element.local_name().as_ref(), "si" | "definedName");
+                    part.enter(&element, len)?;
+                    self.held_bytes += self.memory_of(&element, len, &mut part)?;
+                }
+                Ok(Event::End(_)) => part.leave(),
+                Err(Error::IllFormed(IllFormedError::MismatchedEndTag { .. })) => {
+                    return Err(damaged("an element in it is not closed"));
+                }
+                Ok(Event::Eof) | Err(_) => return Ok(()),
+                Ok(_) => {
+                    part.gather(len)?;
+                    self.held_bytes += if keeps_texts { len } else { 0 };
+                }
+            }
+            if self.held_bytes > self.held_bytes_max {
+                let limit = self.held_bytes_max >> 20;
+                return Err(too_large(format!(
+                    "the workbook's texts, styles and rows need more than {limit} MiB"
+                )));
+            }
+        }
+    }
+
+    /// Returns the memory that stays in use for an element whose tag has `len` bytes.
+    fn memory_of(&mut self, element: &BytesStart<'_>, len: u64, part: &mut Part) -> Result<u64, ReadError> {
+        Ok(match element.local_name().as_ref() {
+            "row" => self.row_bytes,
+            "si" => SMALL_RECORD_BYTES,
+            "mergeCell" => {
+                self.has_merged_cells = true;
+                SMALL_RECORD_BYTES
+            }
+            "cellXfs" => {
+                part.has_cell_styles = true;
+                0
+            }
+            "xf" if part.has_cell_styles => RECORD_BYTES + TEXTS_PER_STYLE * part.longest_style_text,
+            "font" | "fill" | "border" | "numFmt" | "definedName" => RECORD_BYTES + len,
+            "sheet" => {
+                part.name_once(attribute(element, "id"))?;
+                RECORD_BYTES + LINK_BYTES_MAX + 2 * len
+            }
+            "Relationship" if len > LINK_BYTES_MAX => return Err(damaged("a link in it is too long")),
+            "Relationship" => {
+                if attribute(element, "Type").is_some_and(|kind| kind.ends_with("worksheet")) {
+                    let target = attribute(element, "Target").unwrap_or_default();
+                    part.name_once(target.rsplit(['/', '\\']).next().map(str::to_lowercase))?;
+                }
+                RECORD_BYTES + len
+            }
+            _ => 0,
+        })
+    }
+}
+
+impl Part {
+    fn enter(&mut self, element: &BytesStart<'_>, len: u64) -> Result<(), ReadError> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX || element.name().as_ref().len() > ELEMENT_NAME_BYTES_MAX {
+            return Err(damaged("its elements are too deep, or their names too long"));
+        }
+        if matches!(element.local_name().as_ref(), "c" | "si" | "font" | "numFmt") {
+            self.gathering.get_or_insert(Gathering { depth: self.depth, bytes: 0 });
+        }
+        self.gather(len)
+    }
+
+    fn gather(&mut self, len: u64) -> Result<(), ReadError> {
+        let Some(gathering) = &mut self.gathering else { return Ok(()) };
+        gathering.bytes += len;
+        if gathering.bytes > CELL_BYTES_MAX {
+            return Err(too_large(format!("a cell or a style has more than {} MiB", CELL_BYTES_MAX >> 20)));
+        }
+        self.longest_style_text = self.longest_style_text.max(gathering.bytes);
+        Ok(())
+    }
+
+    fn leave(&mut self) {
+        self.gathering.take_if(|gathering| gathering.depth == self.depth);
+        self.depth = self.depth.saturating_sub(1);
+    }
+
+    /// Refuses sheets that share a part, which would be read once for each of them.
+    fn name_once(&mut self, name: Option<String>) -> Result<(), ReadError> {
+        if name.is_some_and(|name| !self.named.insert(name)) {
+            return Err(damaged("several sheets name one part"));
+        }
+        Ok(())
+    }
+}
+
+fn attribute(element: &BytesStart<'_>, name: &str) -> Option<String> {
+    let mut attributes = element.attributes();
+    attributes.with_checks(false);
+    let found = attributes.flatten().find(|attribute| attribute.key.local_name().as_ref() == name);
+    found.map(|attribute| attribute.value.into_owned())
+}
