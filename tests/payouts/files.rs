@@ -141,6 +141,48 @@ fn winners_are_paid_by_an_export_whose_status_column_comes_back_filled_in() {
 }
 
 #[test]
+fn a_banks_own_template_is_paid_and_its_later_answers_are_booked() {
+    let event = Event::released(cluster_that_pays_by_file());
+    let [first, second, third] = event.fen;
+    let write = |name: &str, text: &str| fs::write(event.file(name), text).expect("written");
+    write(
+        "bank.toml",
+        "export = [['REF', 'short_id'], ['账号', 'account'], ['AMT', 'fen']]\nwords = { 00 = 'paid' }",
+    );
+    write("staff.csv", "用户,户名,账号\n1,甲,6201\n2,乙,6202");
+    let export = |rest: &str| {
+        event.types(&format!(
+            "payout export --yes --profile DIR/bank.toml --payees DIR/staff.csv --out {rest}"
+        ))
+    };
+    export("DIR/1.csv").says(0, &["in 2 orders", "no name or account", "user 3"]);
+    write("staff.csv", "用户,户名,账号\n1,甲,6201\n2,乙,6202\n3,丙,6203");
+    export("DIR/2.csv").says(7, &["add --new"]);
+    export("DIR/2.csv --new").expect(0);
+    let accounts: Vec<String> = event.exported("2.csv").into_iter().map(|mut row| row.remove(1)).collect();
+    assert_eq!(accounts, ["6203"]);
+    export("DIR/again.csv --repeat").expect(0);
+    event.cluster.run("audit search REPEAT -o json").says(0, &["of earlier exports"]);
+
+    let rows = event.exported("1.csv");
+    assert_eq!(rows[0][ORDER].len(), 22);
+    let answer = |one: &str, other: &str| {
+        format!("REF,账号,AMT,状态\n{},{one}\n{},{other}", rows[0].join(","), rows[1].join(","))
+    };
+    write("first.csv", &answer("00", "失败"));
+    write("later.csv", &answer("退票", "00"));
+    let import = |rest: &str| event.types(&format!("payout import --yes --profile DIR/bank.toml {rest}"));
+    import("DIR/first.csv").expect(0);
+    import("DIR/later.csv").says(2, &["--correct"]);
+    import("DIR/later.csv --correct").says(0, &["now returned", "paid after all"]);
+    let money = json!({ "unreleased_fen": 0, "owed_fen": first, "sending_fen": third, "paid_fen": second, "lapsed_fen": 0 });
+    assert_eq!(event.money(), money);
+    let compared =
+        event.json("reconcile run --statement DIR/first.csv DIR/later.csv --profile DIR/bank.toml");
+    assert_eq!(compared["report"]["payouts"]["confirmed"], json!({ "count": 1, "fen": second }));
+}
+
+#[test]
 fn money_that_the_wallet_refused_lapses_after_the_deadline_and_its_sponsor_sees_it() {
     let cluster = DevCluster::up();
     cluster.wallet_faults("--refuse 2");
@@ -154,11 +196,15 @@ fn money_that_the_wallet_refused_lapses_after_the_deadline_and_its_sponsor_sees_
     event.pass_deadline();
     event.types("payout lapse --yes").says(8, &["differ from those in"]);
     fs::remove_file(event.build.join("payout.json")).expect("the treasurer's copy of the terms");
+    event.types("payout lapse --yes").says(7, &["packets can be won or opened"]);
+    event.types("deploy close --grace 0 --yes").expect(0);
+    eventually("no packet opens", || (event.types("payout lapse --dry-run").code == 0).then_some(()));
     event.types("payout lapse --dry-run").says(0, &["of 1 user go back to the sponsors"]);
     assert_eq!(event.json("payout lapse --yes")["lapsed"], json!({ "count": 1, "fen": second }));
     assert_eq!(event.json("payout lapse --yes")["lapsed"]["count"], 0);
     assert_eq!(event.money()["lapsed_fen"], second);
     event.types("refund show").says(0, &["second refund"]);
+    event.types("payout extend --deadline 2099-01-01T00:00 --yes").says(7, &["the deadline is final"]);
 }
 
 #[test]

@@ -301,7 +301,7 @@ impl ClusterDir {
     /// paths there.
     fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
         let mut files = Vec::new();
-        let read = |file: &Path| fs::read(file).context(ErrorKind::NotFound, file.display());
+        let read = |file: &Path| RealDisk.read(file).context(ErrorKind::NotFound, file.display());
         let for_payouts = cluster.payout_secrets_of(node);
         for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
             let found = read(&secret)?;

@@ -4,7 +4,7 @@
 
 use std::error::Error;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvsvr::api::KvError;
@@ -14,13 +14,14 @@ use payment::refund::RefundError;
 use payment::winners::WinnersError;
 use providers::statement::StatementError;
 use queue::api::QueueError;
-use sheet::error::{ReadError, WriteError};
+use sheet::error::{Fault, ReadError, WriteError};
 use ticket::control::ControlError;
 use ticket::id::BuildId;
+use world::disk::{Disk, RealDisk};
 use world::text::printable;
 
-pub(crate) const NO_HEADER: &str =
-    "the table needs a header with order_id (订单号), and with fen, yuan (金额) or status (状态)";
+pub(crate) const NO_HEADER: &str = "the table needs a header with order_id (订单号), and with fen, yuan (金额) or status (状态); \
+     a --profile can map other names";
 
 pub type Result<T, E = FinanceError> = std::result::Result<T, E>;
 
@@ -32,7 +33,9 @@ pub enum FinanceError {
     Unreadable { file: Arc<str>, source: ReadError },
     #[error("{file}:1: {}", NO_HEADER)]
     NoHeader { file: Arc<str> },
-    #[error("{file}:1: the table has no column status (状态); add it, with paid or refused in each row")]
+    #[error(
+        "{file}:1: the table has no column status (状态); add it with paid or refused in each row, or map it in a --profile"
+    )]
     NoStatus { file: Arc<str> },
     /// The first complaints about a table's cells, one a line.
     #[error("{}", .0.join("\n"))]
@@ -61,6 +64,22 @@ pub enum FinanceError {
     Kv(#[from] KvError),
     #[error(transparent)]
     Queue(#[from] QueueError),
+}
+
+/// Reads a file or a pipe of at most `bytes_max`.
+pub(crate) fn load(path: &Path, bytes_max: u64) -> Result<Vec<u8>> {
+    RealDisk.read_at_most(path, bytes_max).map_err(|source| match source.kind() {
+        io::ErrorKind::FileTooLarge => {
+            let message = format!("it is larger than {} MiB", bytes_max >> 20);
+            wrong_file(&path.display().to_string(), message, "name the right file, or split it")
+        }
+        _ => FinanceError::Load { path: path.to_owned(), source },
+    })
+}
+
+/// Returns the refusal of a file as a whole.
+pub(crate) fn wrong_file(file: &str, message: impl Into<String>, hint: &str) -> FinanceError {
+    FinanceError::Unreadable { file: file.into(), source: Fault::new(message, hint).of_file() }
 }
 
 fn unreadable(file: &str, error: &ReadError) -> String {

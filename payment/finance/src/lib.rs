@@ -9,7 +9,10 @@
 pub mod bank_results;
 pub mod error;
 pub mod ledger;
+pub mod orders;
+pub mod payees;
 pub mod payments_file;
+pub mod profile;
 pub mod source;
 pub mod sponsor;
 pub mod statement;

@@ -3,243 +3,117 @@
 //!
 //! Invariant: a row with an order id is given to the caller or complained about, never skipped.
 
-mod words;
+pub(crate) mod place;
+mod row;
+#[cfg(test)]
+pub(crate) mod testing;
 
-use std::fmt;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use jiff::tz::TimeZone;
-use payment::payout::purse::OrderState;
 use payment::reconcile::statement::Reference;
 use sheet::grid::Grid;
-use sheet::row::{Row, cell_name};
-use world::UnixMs;
-use world::disk::{Disk, RealDisk};
-use world::text::{grouped, printable};
+use sheet::row::Row;
+use ticket::id::BuildId;
+use world::text::printable;
 
-pub use self::words::Field;
-use crate::error::{FinanceError, NO_HEADER, Result};
+use self::place::{COMPLAINTS_MAX, Header};
+pub use self::place::{Complaint, RowPlace, refuse};
+pub use self::row::{AMOUNTS, DIRECTIONS, Direction, PaymentRow, resembles_order};
+use self::row::{REFERENCES, orders_in};
+use crate::error::{self, FinanceError, NO_HEADER, Result};
+use crate::profile::{Field, Profile};
 
-const COMPLAINTS_SHOWN_MAX: usize = 100;
+/// Bytes of a result, a statement or a list of payees: about five million lines.
+const FILE_BYTES_MAX: u64 = 512 << 20;
+const UNKNOWN_COLUMNS_NAMED_MAX: usize = 50;
+const MISPLACED: &str =
+    "the order id is not in its column; check the row's delimiters, or map this column in a --profile";
 
-/// The columns of a table. A bank may add its own column for a field that the export has.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Header(Vec<(usize, Field)>);
-
-impl Header {
-    fn of(row: &Row) -> Option<Header> {
-        let header = Header(row.texts().filter_map(|(at, text)| Some((at, words::field(text)?))).collect());
-        let has_content = [Field::Fen, Field::Yuan, Field::Status].into_iter().any(|field| header.has(field));
-        (header.has(Field::Order) && has_content).then_some(header)
-    }
-
-    fn columns(&self, field: Field) -> impl Iterator<Item = usize> {
-        self.0.iter().filter(move |(_, own)| *own == field).map(|(column, _)| *column)
-    }
-
-    fn has(&self, field: Field) -> bool {
-        self.columns(field).next().is_some()
-    }
-}
-
-/// A row of a file. Rows are ordered by sheet and line.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RowPlace {
-    pub sheet: Option<Arc<str>>,
-    pub line: usize,
-    number: usize,
-    header: Option<Arc<Header>>,
-}
-
-impl RowPlace {
-    fn of(row: &Row, header: Option<&Arc<Header>>) -> RowPlace {
-        RowPlace { sheet: row.sheet.clone(), line: row.line, number: row.number, header: header.cloned() }
-    }
-
-    /// Returns a complaint about the cell of the first of these fields that the table has.
-    pub fn complaint(&self, fields: &[Field], message: impl Into<String>) -> Complaint {
-        let column = fields.iter().find_map(|field| self.header.as_ref()?.columns(*field).next());
-        self.at(column.unwrap_or(0), message)
-    }
-
-    fn at(&self, column: usize, message: impl Into<String>) -> Complaint {
-        Complaint { place: self.clone(), column, message: message.into() }
-    }
-}
-
-impl fmt::Display for RowPlace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "row {}", self.number)?;
-        self.sheet.iter().try_for_each(|sheet| write!(f, " of the sheet {sheet:?}"))
-    }
-}
-
-/// Something that is wrong with a cell, and what to do about it.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Complaint {
-    place: RowPlace,
-    column: usize,
-    message: String,
-}
-
-/// Fails with the first complaints, one a line, if there are any.
-pub fn refuse(file: &str, mut complaints: Vec<Complaint>) -> Result<()> {
-    if complaints.is_empty() {
-        return Ok(());
-    }
-    complaints.sort();
-    let show = |Complaint { place, column, message }: &Complaint| {
-        let cell = cell_name(place.sheet.as_deref(), *column, place.number);
-        printable(&format!("{file}:{}: cell {cell}: {message}", place.line))
-    };
-    let mut lines: Vec<String> = complaints.iter().take(COMPLAINTS_SHOWN_MAX).map(show).collect();
-    if lines.len() < complaints.len() {
-        lines.push(format!("{file}: and {} more", grouped((complaints.len() - lines.len()) as u64)));
-    }
-    Err(FinanceError::WrongCells(lines))
-}
-
-/// A row below a header. Its readers return `None` for a cell that is empty or has no column.
-pub struct PaymentRow<'r> {
-    row: &'r Row,
-    header: &'r Header,
-    pub place: RowPlace,
-}
-
-impl PaymentRow<'_> {
-    /// Returns the order id or, if no column has one, the text that stands in its place.
-    pub fn reference(&self) -> Reference {
-        let columns = self.header.columns(Field::Order);
-        let texts = columns.filter_map(|at| self.row.texts().find(|(column, _)| *column == at));
-        let references = texts.map(|(_, text)| reference(text));
-        references
-            .min_by_key(|it| matches!(it, Reference::Other(_)))
-            .unwrap_or(Reference::Other(String::new()))
-    }
-
-    /// Returns the status, which is `Open` if the cell is empty; `None` if the table has no such column.
-    pub fn status(&self) -> Result<Option<OrderState>, Complaint> {
-        let read = |column| self.row.text(column)?.map(words::status).transpose();
-        let status = self.agreed(self.header.columns(Field::Status).map(|column| (column, read(column))))?;
-        Ok(status.or(self.header.has(Field::Status).then_some(OrderState::Open)))
-    }
-
-    pub fn fen(&self) -> Result<Option<i64>, Complaint> {
-        let in_fen = self.header.columns(Field::Fen).map(|column| (column, self.row.fen(column)));
-        let in_yuan = self.header.columns(Field::Yuan).map(|column| (column, self.row.yuan(column)));
-        self.agreed(in_fen.chain(in_yuan))
-    }
-
-    pub fn time(&self, zone: &TimeZone) -> Result<Option<UnixMs>, Complaint> {
-        let read = |column| self.row.time(column, zone).map_err(|why| self.place.at(column, why)).transpose();
-        self.header.columns(Field::Time).find_map(read).transpose()
-    }
-
-    /// Returns the payee, unless a bank has hidden a part of it, or a spreadsheet has rounded it.
-    pub fn payee(&self) -> Option<String> {
-        let is_rounded = |payee: &str| payee.contains("E+") && payee.replace(',', ".").parse::<f64>().is_ok();
-        self.remark(Field::Payee).filter(|payee| !payee.contains("**") && !is_rounded(payee))
-    }
-
-    /// Returns the first text in the columns of a field.
-    pub fn remark(&self, field: Field) -> Option<String> {
-        self.header.columns(field).find_map(|column| self.row.text(column).ok()?).map(str::to_owned)
-    }
-
-    /// Returns the value of some cells, of which those that are not empty must be equal.
-    fn agreed<T: PartialEq>(
-        &self,
-        cells: impl Iterator<Item = (usize, Result<Option<T>, String>)>,
-    ) -> Result<Option<T>, Complaint> {
-        let mut first: Option<(usize, T)> = None;
-        for (column, value) in cells {
-            let Some(value) = value.map_err(|why| self.place.at(column, why))? else { continue };
-            match &first {
-                None => first = Some((column, value)),
-                Some((_, known)) if *known == value => {}
-                Some((other, _)) => {
-                    let other = cell_name(None, *other, self.place.number);
-                    return Err(self
-                        .place
-                        .at(column, format!("it contradicts cell {other}; correct one of them")));
-                }
-            }
-        }
-        Ok(first.map(|(_, value)| value))
-    }
-
-    /// Refuses a quote that is not closed: it would swallow the next rows unnoticed.
-    fn check_quotes(&self) -> Result<(), Complaint> {
-        let has_order =
-            |line: &str| line.split(|character: char| !character.is_ascii_alphanumeric()).any(is_order);
-        // A user may choose any name. A payee that has swallowed rows differs from its order's.
-        let is_payee = |column| self.header.columns(Field::Payee).any(|payee| payee == column);
-        let mut cells = self.row.texts().filter(|(column, _)| !is_payee(*column));
-        let Some((column, _)) = cells.find(|(_, text)| text.lines().skip(1).any(has_order)) else {
-            return Ok(());
-        };
-        Err(self.place.at(column, "a quote opens here and swallows the next rows; close it, or remove it"))
-    }
-
-    /// Returns true for a sum, or a remark below the table.
-    fn is_no_payment(&self) -> bool {
-        let is_remark = self.row.texts().nth(1).is_none();
-        !self.row.texts().any(|(_, text)| is_order(text)) && (is_remark || self.row.is_sum())
-    }
-}
-
-/// Reads an id. Banks put a backtick or an apostrophe before it, so that spreadsheets leave it alone.
-fn reference(text: &str) -> Reference {
-    Reference::of(text.trim_start_matches(['`', '\'']))
-}
-
-fn is_order(text: &str) -> bool {
-    matches!(reference(text), Reference::Order(_))
-}
-
-pub struct PaymentsFile {
+pub struct PaymentsFile<'p> {
     /// The path as the caller gave it.
     pub name: Arc<str>,
-    pub grid: Grid,
+    pub profile: &'p Profile,
+    /// The build whose short ids are recognised.
+    build: BuildId,
+    grid: Grid,
 }
 
 /// The outcome of reading a file whose header was found.
+#[derive(Default)]
 pub struct Reading {
     pub has_status: bool,
+    /// True if columns give a direction or a balance, as those of an account's statement do.
+    pub is_of_account: bool,
     pub complaints: Vec<Complaint>,
+    unknown_columns: BTreeSet<String>,
+}
+
+impl Reading {
+    fn add_header(&mut self, header: &Header) {
+        self.has_status |= header.has_any(&[Field::Status]);
+        self.is_of_account |= header.has_any(DIRECTIONS) || header.has_any(&[Field::Balance]);
+        let room = UNKNOWN_COLUMNS_NAMED_MAX - self.unknown_columns.len();
+        self.unknown_columns.extend(header.unknown.iter().take(room).map(|(_, name)| name.clone()));
+    }
+
+    /// Names the columns that were not read, if there are any.
+    pub fn warning(&self, file: &str) -> Option<String> {
+        let names: Vec<&str> = self.unknown_columns.iter().map(String::as_str).collect();
+        let text = format!(
+            "{file}: unknown columns are not read: {}; a --profile can map or ignore them",
+            names.join(", ")
+        );
+        (!names.is_empty()).then(|| printable(&text))
+    }
 }
 
 /// Reads the bytes of a file.
 pub fn load(path: &Path) -> Result<Vec<u8>> {
-    RealDisk.read(path).map_err(|source| FinanceError::Load { path: path.to_owned(), source })
+    error::load(path, FILE_BYTES_MAX)
 }
 
-impl PaymentsFile {
-    pub fn new(path: &Path, bytes: Vec<u8>) -> Result<PaymentsFile> {
+impl<'p> PaymentsFile<'p> {
+    pub fn new(
+        path: &Path,
+        bytes: Vec<u8>,
+        build: BuildId,
+        profile: &'p Profile,
+    ) -> Result<PaymentsFile<'p>> {
         let name: Arc<str> = path.display().to_string().into();
         let grid =
             Grid::open(bytes).map_err(|source| FinanceError::Unreadable { file: name.clone(), source })?;
-        Ok(PaymentsFile { name, grid })
+        Ok(PaymentsFile { name, profile, build, grid })
+    }
+
+    fn header(&self, row: &Row) -> Option<Header> {
+        let header = Header::of(row, self.profile);
+        let has_content = header.has_any(AMOUNTS) || header.has_any(&[Field::Status]);
+        (header.has_any(REFERENCES) && has_content).then_some(header)
     }
 
     /// Calls `see` with every row below a header, and collects its complaints.
     pub fn read(&self, see: &mut dyn FnMut(&PaymentRow<'_>) -> Result<(), Complaint>) -> Result<Reading> {
-        let mut reading = Reading { has_status: false, complaints: Vec::new() };
+        let mut reading = Reading::default();
         let mut has_header = false;
         let mut sheet = None;
         let mut current: Option<Arc<Header>> = None;
         let mut see_row = |row: &Row| {
+            if reading.complaints.len() >= COMPLAINTS_MAX {
+                return;
+            }
             if row.sheet != sheet {
                 sheet.clone_from(&row.sheet);
                 current = None;
             }
-            let order_column = row.texts().find(|(_, text)| is_order(text)).map(|(column, _)| column);
+            let order_cell = row.texts().find(|(_, text)| orders_in(text, self.build).next().is_some());
+            let order_column = order_cell.map(|(column, _)| column);
             if order_column.is_none()
-                && let Some(header) = Header::of(row)
+                && let Some(header) = self.header(row)
             {
                 has_header = true;
-                reading.has_status |= header.has(Field::Status);
+                reading.add_header(&header);
                 current = Some(Arc::new(header));
                 return;
             }
@@ -247,18 +121,16 @@ impl PaymentsFile {
             let Some(header) = &current else {
                 return reading.complaints.extend(order_column.map(|column| place.at(column, NO_HEADER)));
             };
-            let payment = PaymentRow { row, header, place };
-            let seen = match (payment.check_quotes(), payment.reference(), order_column) {
-                (Err(complaint), ..) => Err(complaint),
-                (_, Reference::Other(_), Some(column)) => Err(payment
-                    .place
-                    .at(column, "the order id is not in its column; check the row's delimiters")),
+            let payment = PaymentRow { row, header, profile: self.profile, build: self.build, place };
+            let seen = match (payment.check_quotes().and_then(|()| payment.reference()), order_column) {
+                (Err(complaint), _) => Err(complaint),
+                (Ok(Reference::Other(_)), Some(column)) => Err(payment.place.at(column, MISPLACED)),
                 _ if payment.is_no_payment() => Ok(()),
                 _ => see(&payment),
             };
             reading.complaints.extend(seen.err());
         };
-        let read = self.grid.read(&|row| Header::of(row).is_some(), &mut see_row);
+        let read = self.grid.read(&|row| self.header(row).is_some(), &mut see_row);
         read.map_err(|source| FinanceError::Unreadable { file: self.name.clone(), source })?;
         if !has_header {
             return Err(FinanceError::NoHeader { file: self.name.clone() });

@@ -6,6 +6,7 @@
 //! Not here: the rules by which an order and its lines differ (`payment::reconcile::statement`).
 
 mod read;
+mod table;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -3,6 +3,7 @@
 //! ```text
 //!   export   stores orders for what purses owe, and lists the open ones for a bank     owed -> sending
 //!   import   concludes orders from the bank's result                                   sending -> paid or owed
+//!   close    frees the money of orders that the back end does not take                 sending -> owed
 //!   lapse    after the deadline, returns what is still owed to the sponsors            owed -> lapsed
 //! ```
 //! Each has an outlook, which changes nothing and gives the figures that a second treasurer approves.
@@ -12,7 +13,9 @@
 //!
 //! Not here: the grant (`admin::money::payout`), and the files' formats (crates `sheet` and `finance`).
 
+pub mod close;
 pub mod export;
+mod images;
 pub mod import;
 mod lapse;
 mod mandated;

@@ -3,10 +3,12 @@
 //! A treasurer's machine changes purses itself, because it has the build's keys. Before that it asks for a
 //! grant here, which takes a second treasurer, and afterwards it gives the grant up.
 
+pub mod close;
 pub mod export;
 pub mod import;
 pub mod lapse;
 pub mod pause;
+mod records;
 pub mod retry;
 pub mod rules;
 pub mod seal;
@@ -15,14 +17,14 @@ pub mod session;
 pub mod trial;
 
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 use std::fmt;
 use std::time::Duration;
 
 use http::Method;
 use payment::payout::file::Tally;
-use payment::payout::mandate::{Mandate, Scope, SignedTerms};
+use payment::payout::mandate::{Mandate, Scope, SignedTerms, Terms};
 use payment::payout::payer::PayerStatus;
 use payment::payout::payer::lease::Lease;
 use payment::payout::purse::Purse;
@@ -78,10 +80,24 @@ pub enum PayoutStep {
     },
     /// Asks for a grant to make these orders for a file.
     Export(Payments),
+    /// Does the same for a file that also lists orders of earlier files.
+    ExportAgain { new: Payments, repeated: Payments },
+    /// Asks for a grant to import a file that reverses booked results.
+    Correct { file: Digest, paid: Payments, refused: Payments, returned: Payments, paid_after_all: Payments },
+    /// Asks for a grant to replace these rejected orders by smaller ones.
+    Reduce { orders: Payments, maximum: Fen },
+    /// Asks for a grant to give up these orders, which the back end did not take by the deadline.
+    Close(Payments),
     /// Asks for a grant to conclude orders from the file with this digest.
     Import { file: Digest, paid: Payments, refused: Payments },
     /// Asks for a grant to return what these purses owe to the sponsors.
     Lapse(Payments),
+    /// Asks for a grant to bring a restored build up to date, as `what` describes. Payouts stay paused.
+    CatchUp { terms: Box<SignedTerms>, ceiling: Fen, what: String },
+    /// Asks for a grant to put these terms in force. Finance signs them only once it has the grant.
+    Revise(Box<Terms>),
+    /// Puts the terms in force that the caller's grant names, and ends the grant.
+    Adopt(Box<SignedTerms>),
     /// Records the outcome of a step in the journal. If it is done, the caller's grant ends.
     Finish { scope: Scope, end: End },
     /// Stops all payments of the build. Any operator may.

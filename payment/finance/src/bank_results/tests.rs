@@ -2,27 +2,25 @@
 
 use std::path::Path;
 
-use payment::payout::id::PurseId;
 use payment::payout::purse::OrderState::{Open, Paid, Refused};
-use rust_xlsxwriter::Workbook;
-use ticket::id::BuildId;
+use rust_xlsxwriter::{Format, Workbook};
 
 use super::*;
 use crate::payments_file;
+use crate::payments_file::testing::{BUILD, id, order, profile, with_ids};
 
 type Results = Vec<(String, OrderState, Option<u64>)>;
 
-fn id(number: u16) -> String {
-    PurseId::of(BuildId([1; 16]), &"ada".parse().expect("a login")).order(number).to_string()
-}
-
-/// Puts order ids in the places of `A`, `B` and `C` in braces.
-fn with_ids(text: &str) -> String {
-    text.replace("{A}", &id(0)).replace("{B}", &id(1)).replace("{C}", &id(2))
+fn rows_of(bytes: Vec<u8>, mapping: &str) -> Result<ResultRows> {
+    read(&PaymentsFile::new(Path::new("bank.csv"), bytes, BUILD, &profile(mapping))?, &TimeZone::UTC)
 }
 
 fn results_of(bytes: Vec<u8>) -> Result<Results> {
-    let (entries, complaints) = read(&PaymentsFile::new(Path::new("bank.csv"), bytes)?, &TimeZone::UTC)?;
+    results_with(bytes, "")
+}
+
+fn results_with(bytes: Vec<u8>, mapping: &str) -> Result<Results> {
+    let ResultRows { entries, complaints, .. } = rows_of(bytes, mapping)?;
     payments_file::refuse("bank.csv", complaints)?;
     Ok(entries.iter().map(|entry| (entry.id.to_string(), entry.state, entry.amount.map(Fen::get))).collect())
 }
@@ -40,6 +38,11 @@ fn one_result_is_read_alike_however_its_text_is_laid_out() {
          合计\t\t\t1201.57\n制表人：张三",
         "order_id,amount_fen,amount_yuan,status,结果\n{A},120050,1200.5,,成功\n{B},7,,refused,失败\n\
          order_id,fen,status\n{C},100,-",
+        "企业流水号|!代发金额(元)|!代发状态\n{A}|!1200.5|!S\n{B}|!0.07|!F\n{C}|!1|!",
+        "附言,金额,结果,时间\n`奖金{A},`1200.5,`代发成功,`20270206201500\n{B}/奖金,0.07,失败：户名不符\n{C},1",
+        "<!DOCTYPE html><TABLE border=1><tr><td colspan=2>回单 & 明细<tr><th>单号<th>金额<th>状态\
+         <tr><td><b>{A}</b></td><td>&yen;1,200.50</td><td>&#25104;功<br></td></tr>\n\
+         <tr><td>{B}<td>.07<td>失败<tr><td>{C}<td>1<td>&nbsp;</TABLE>",
     ] {
         assert_eq!(results_of(with_ids(text).into_bytes()).expect(text), expected(), "{text}");
     }
@@ -104,4 +107,68 @@ fn a_table_needs_a_header_with_a_status() {
         let failure = results_of(with_ids(text).into_bytes()).expect_err(text);
         assert!(failure.to_string().contains(words), "{text}: {failure}");
     }
+}
+
+#[test]
+fn a_row_that_contradicts_itself_is_refused_at_the_doubtful_cell() {
+    for (column, status, cell) in [
+        ("入账状态", "成功", "失败"),
+        ("清算情况", "成功", "已退回"),
+        ("清算情况", "成功", "处理中"),
+        ("清算情况", "失败", "已到账"),
+        ("失败原因", "成功", "卡已挂失"),
+        ("摘要", "成功", "跨行退汇"),
+        ("摘要", "成功", "手续费"),
+        ("借贷标志", "成功", "贷"),
+        ("借贷标志", "成功", ""),
+        ("资金流向", "成功", "收入"),
+    ] {
+        let text = format!("单号,金额,状态,{column}\n{},2,{status},{cell}", id(0));
+        let failure = results_of(text.clone().into_bytes()).expect_err(&text);
+        assert!(failure.to_string().contains("cell D2"), "{text}: {failure}");
+    }
+}
+
+#[test]
+fn other_payments_and_fees_are_counted_and_unknown_columns_are_named() {
+    let text = "单号,金额,状态,摘要,柜员\n{A},2,成功\n{A},0.1,成功,跨行手续费\nRENT-7,900,已受理\n{B},0.00,失败(无此户)";
+    let rows = rows_of(with_ids(text).into_bytes(), "").expect("read");
+    assert_eq!(rows.complaints, []);
+    assert_eq!(
+        rows.entries.iter().map(|entry| entry.amount).collect::<Vec<_>>(),
+        [Some(Fen::new(200)), None]
+    );
+    assert_eq!(rows.entries[1].reason, "失败(无此户)");
+    assert_eq!(rows.unrelated_lines, 2);
+    assert!(rows.warning.expect("a warning").contains("\"柜员\""));
+}
+
+#[test]
+fn an_id_that_the_bank_has_cut_is_not_taken_for_somebody_elses() {
+    for cut in [id(1)[..22].to_uppercase(), order(1).short()[..20].to_owned()] {
+        let text = format!("用途,金额,状态\n{},1,成功\n奖金 {cut},1,成功", id(0));
+        let failure = results_of(text.into_bytes()).expect_err("cut").to_string();
+        assert!(failure.contains("--short-ids"), "{failure}");
+    }
+}
+
+#[test]
+fn a_profile_maps_columns_words_and_the_sign() {
+    let mapping = "outflow = 'negative'\ncolumns = { REF = 'order_id', AMT = 'fen', RC = 'status' }\n\
+                   words = { 1 = 'paid', -1 = 'refused', 0 = 'open' }";
+    let text =
+        with_ids("REF,AMT,RC\n{A},-120050,1\n{B},-7,-1\n{C},-100,0").replace(&id(0), &order(0).short());
+    assert_eq!(results_with(text.into_bytes(), mapping).expect("read"), expected());
+}
+
+#[test]
+fn a_merged_status_holds_for_its_rows_and_no_further() {
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet();
+    sheet.write_row(0, 0, ["order_id", "status", "fen"]).expect("written");
+    sheet.write_column(1, 0, [id(0), id(1), id(2)]).expect("written");
+    sheet.write_column(1, 2, [5, 6, 7]).expect("written");
+    sheet.merge_range(1, 1, 2, 1, "paid", &Format::new()).expect("merged");
+    let results = results_of(workbook.save_to_buffer().expect("saved")).expect("read");
+    assert_eq!(results, [(id(0), Paid, Some(5)), (id(1), Paid, Some(6)), (id(2), Open, Some(7))]);
 }

@@ -122,9 +122,13 @@ pub fn paid_parts(purse: &Purse) -> Vec<PaidPart> {
     let mut packets = shares.map(|(credit, share)| (credit.packet.batch, share.paid.get()));
     let mut packet = packets.next();
     let mut parts = Vec::new();
+    // What was written off after a restore paid no packet.
+    let mut unbacked = purse.unbacked().get();
     for (number, order) in (0..).zip(&purse.orders).filter(|(_, order)| order.state == OrderState::Paid) {
         let at = order.concluded_ms.unwrap_or(order.made_ms);
-        let mut undivided = order.amount.get();
+        let written_off = unbacked.min(order.amount.get());
+        unbacked -= written_off;
+        let mut undivided = order.amount.get() - written_off;
         while undivided > 0 {
             let (batch, unassigned) = packet.expect("the paid shares cover the paid orders");
             let fen = undivided.min(unassigned);

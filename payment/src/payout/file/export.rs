@@ -5,12 +5,15 @@
 //!
 //! Invariant: an order that a payer made is never listed, because the back end may have paid it.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use serde::Serialize;
 use ticket::money::Fen;
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::mandated::{FileError, Held, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, Held, HeldPurse, MandatedPurses, Tally, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
 use crate::payout::purse::{ORDERS_MAX, Purse};
@@ -24,6 +27,32 @@ pub struct Bounds {
     pub maximum: Option<Fen>,
 }
 
+/// The orders that a file is to have.
+#[derive(Clone, Debug)]
+pub struct Contents {
+    pub bounds: Bounds,
+    /// True to leave out the open orders of earlier exports.
+    pub is_new_only: bool,
+    /// The users who have a bank account; `None` if the file needs none.
+    pub payable: Option<Arc<BTreeSet<Login>>>,
+}
+
+impl From<Bounds> for Contents {
+    fn from(bounds: Bounds) -> Contents {
+        Contents { bounds, is_new_only: false, payable: None }
+    }
+}
+
+impl Contents {
+    pub fn includes(&self, order: &Listed) -> bool {
+        (order.is_new || !self.is_new_only) && self.can_pay(&order.payee)
+    }
+
+    fn can_pay(&self, user: &Login) -> bool {
+        self.payable.as_ref().is_none_or(|payable| payable.contains(user))
+    }
+}
+
 /// The effect that an export would have now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ExportOutlook {
@@ -34,6 +63,10 @@ pub struct ExportOutlook {
     /// Money behind an order of the file. A purse has one open order, so this waits for the next import.
     pub deferred: Tally,
     pub below_minimum: Tally,
+    /// Open orders of earlier exports that a file of new orders leaves out.
+    pub not_repeated: Tally,
+    /// Purses whose users have no account. All of them are named.
+    pub without_account: Held,
     /// Purses with an open order that a payer made.
     pub with_payers: Held,
     /// Purses that lack finance's signature, that a payer has stopped, or that can hold no more orders.
@@ -55,6 +88,8 @@ pub struct Listed {
 enum Part {
     New(Fen),
     Repeated(Fen),
+    NotRepeated(Fen),
+    NoAccount,
     Finished,
     BelowMinimum,
     WithPayer,
@@ -63,24 +98,30 @@ enum Part {
 
 impl<'a> MandatedPurses<'a> {
     /// Returns what an export would list now. It changes nothing.
-    pub async fn export_outlook(&self, bounds: Bounds) -> Result<ExportOutlook, FileError> {
+    pub async fn export_outlook(&self, contents: impl Into<Contents>) -> Result<ExportOutlook, FileError> {
+        let contents = contents.into();
         self.check_export()?;
         let mut outlook = ExportOutlook::default();
         let mut purses = self.purses();
         while let Some(page) = self.next_page(&mut purses).await? {
-            page.iter().for_each(|purse| outlook.add(purse, self.part(purse, bounds)));
+            page.iter().for_each(|purse| outlook.add(purse, self.part(purse, &contents)));
         }
         Ok(outlook)
     }
 
     /// Stores new orders, up to the `approved` number and sum.
-    pub async fn store_orders(&self, bounds: Bounds, mut approved: Tally) -> Result<(), FileError> {
+    pub async fn store_orders(
+        &self,
+        contents: impl Into<Contents>,
+        mut approved: Tally,
+    ) -> Result<(), FileError> {
+        let contents = contents.into();
         self.check_export()?;
         let mut purses = self.purses();
         while let Some(page) = self.next_page(&mut purses).await? {
             let mut commands = Vec::new();
             for purse in &page {
-                if let Part::New(amount) = self.part(purse, bounds)
+                if let Part::New(amount) = self.part(purse, &contents)
                     && approved.take(amount)
                 {
                     let id = purse.id().order(purse.next_number());
@@ -102,12 +143,15 @@ impl<'a> MandatedPurses<'a> {
         if self.terms().backend == Backend::File { Ok(()) } else { self.check_deadline() }
     }
 
-    fn part(&self, purse: &Purse, bounds: Bounds) -> Part {
+    fn part(&self, purse: &Purse, contents: &Contents) -> Part {
+        let bounds = contents.bounds;
         let owed = purse.sums().owed;
         match purse.open_order() {
             _ if unfinished(purse).is_zero() => Part::Finished,
             Some((_, order)) if !order.by_file => Part::WithPayer,
             _ if !self.is_sound(purse) => Part::Stopped,
+            Some((_, order)) if contents.is_new_only => Part::NotRepeated(order.amount),
+            _ if !contents.can_pay(&purse.release.login) => Part::NoAccount,
             Some((_, order)) => Part::Repeated(order.amount),
             None if ORDERS_MAX <= purse.orders.len() => Part::Stopped,
             None if owed < bounds.minimum => Part::BelowMinimum,
@@ -129,6 +173,17 @@ impl ExportOutlook {
         let (orders, amount) = match part {
             Part::New(amount) => (&mut self.new, amount),
             Part::Repeated(amount) => (&mut self.repeated, amount),
+            Part::NotRepeated(amount) => (&mut self.not_repeated, amount),
+            Part::NoAccount => {
+                let fen = unfinished(purse);
+                let order = purse.open_order().map(|(id, _)| id);
+                self.without_account.tally.add(fen);
+                return self.without_account.first.push(HeldPurse {
+                    user_id: purse.release.login,
+                    order,
+                    fen,
+                });
+            }
             Part::Finished => return,
             Part::BelowMinimum => return self.below_minimum.add(purse.sums().owed),
             Part::WithPayer => return self.with_payers.add(purse),

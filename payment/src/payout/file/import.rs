@@ -12,11 +12,12 @@ use serde::Serialize;
 use ticket::money::{Fen, yuan};
 use ticket::user::Login;
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
 use super::mandated::{FileError, MandatedPurses, Tally};
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::id::{OrderId, PurseId};
-use crate::payout::purse::{ORDERS_MAX, Order, OrderState, Purse};
+use crate::payout::purse::{NoteKind, ORDERS_MAX, Order, OrderState, Purse};
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::store;
 
@@ -38,6 +39,15 @@ pub struct Entry<P> {
     pub place: P,
 }
 
+impl<P> Entry<P> {
+    fn conclusion(&self, order: Order) -> Conclusion {
+        match self.state {
+            OrderState::Paid => Conclusion::Paid(order.amount),
+            _ => Conclusion::Refused(self.reason.clone()),
+        }
+    }
+}
+
 /// The reason why an entry cannot be booked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem<P> {
@@ -57,8 +67,16 @@ pub enum Problem<P> {
     OtherAmount(Fen),
     /// The order is for this user.
     OtherPayee(String),
-    /// The order has this final state.
+    /// The order has this result, and the import may not correct it.
     Contradiction(OrderState),
+    /// The order's result was corrected at this time, and the entry is not known to be later.
+    Superseded(UnixMs),
+    /// A refused order was paid after all, but its money is in this open order.
+    OrderedAgain(OrderId),
+    /// A refused order was paid after all, but its money was paid again or has lapsed.
+    SpentAgain,
+    /// The back end's last word was that it holds the order.
+    Waiting,
     /// A payer may send the order, or a request of one may arrive, until this time.
     WithPayer(UnixMs),
 }
@@ -102,13 +120,25 @@ impl<P: fmt::Display> Problem<P> {
                 )
             }
             Problem::Contradiction(OrderState::Paid) => format!(
-                "order {id} is already booked as paid, which is final; correct the status or, if the money came \
-                 back, remove the row and pay this user by hand"
+                "order {id} is already booked as paid; if the money came back, repeat the command with --correct"
             ),
             Problem::Contradiction(_) => format!(
-                "order {id} is already booked as refused, which is final; correct the status. If the bank did pay \
-                 it, the next export would pay this user again: run `hongbao payout pause`, then \
-                 `hongbao reconcile run --statement` with this file"
+                "order {id} is already booked as refused; if the bank paid it after all, repeat the command with \
+                 --correct before the next export"
+            ),
+            Problem::Superseded(at) => format!(
+                "order {id} was corrected at {}; remove the row or, if it is newer, give it a later paid_at",
+                time(*at)
+            ),
+            Problem::OrderedAgain(open) => format!(
+                "the money of order {id} was ordered again; stop order {open} at the bank, and add it as refused"
+            ),
+            Problem::SpentAgain => format!(
+                "the money of order {id} has since been paid again or has lapsed; have the bank recall one payment, \
+                 and list that as returned"
+            ),
+            Problem::Waiting => format!(
+                "the back end still holds order {id}, and may pay it; have it refused there, which payers then book"
             ),
             Problem::WithPayer(until) => format!(
                 "order {id} is not from an export, and the back end may still pay it; import it after {}",
@@ -143,12 +173,21 @@ pub struct ImportOutlook {
     pub already_booked: Tally,
     /// Orders that the books lack, and that are made again.
     pub recreated: Tally,
+    /// Orders that were booked as paid, and whose money came back.
+    pub returned: Tally,
+    /// Orders that were booked as refused, and that the bank has paid.
+    pub paid_after_all: Tally,
+    /// Rows that are ignored, because a correction has replaced their result.
+    pub superseded: Tally,
 }
 
 /// A file that agrees with the books, and the commands that book it.
 #[derive(Debug, Default)]
 pub struct Import {
     pub outlook: ImportOutlook,
+    may_correct: bool,
+    /// The purses that the file names, sorted.
+    purses: Vec<PurseId>,
     /// The n-th list has the n-th command of each purse.
     rounds: Vec<Vec<PurseCommand>>,
 }
@@ -157,6 +196,11 @@ impl Import {
     /// Returns true if the books have everything that the file says.
     pub fn is_booked(&self) -> bool {
         self.rounds.is_empty()
+    }
+
+    /// Returns true if the file has a row about this purse.
+    pub fn names(&self, purse: PurseId) -> bool {
+        self.purses.binary_search(&purse).is_ok()
     }
 
     fn push(&mut self, commands: Vec<PurseCommand>) {
@@ -174,6 +218,22 @@ impl MandatedPurses<'_> {
         &self,
         entries: &'e [Entry<P>],
     ) -> Result<Result<Import, Problems<'e, P>>, FileError> {
+        self.compare(entries, Import::default()).await
+    }
+
+    /// Does the same for a bank's later answer, which may reverse results that are booked.
+    pub async fn check_correction<'e, P: Clone + Ord>(
+        &self,
+        entries: &'e [Entry<P>],
+    ) -> Result<Result<Import, Problems<'e, P>>, FileError> {
+        self.compare(entries, Import { may_correct: true, ..Import::default() }).await
+    }
+
+    async fn compare<'e, P: Clone + Ord>(
+        &self,
+        entries: &'e [Entry<P>],
+        mut import: Import,
+    ) -> Result<Result<Import, Problems<'e, P>>, FileError> {
         let mut sorted: Vec<&Entry<P>> = entries.iter().collect();
         sorted.sort_by_key(|entry| entry.id);
         let mut problems = Problems::new();
@@ -184,9 +244,9 @@ impl MandatedPurses<'_> {
         });
         let by_purse: Vec<&[&Entry<P>]> =
             sorted.chunk_by(|one, next| one.id.purse == next.id.purse).collect();
-        let mut import = Import::default();
         for some in by_purse.chunks(PURSES_PER_READ) {
             let ids: Vec<PurseId> = some.iter().map(|own| own[0].id.purse).collect();
+            import.purses.extend(&ids);
             for (own, purse) in some.iter().zip(store::purses(self.kv, &ids).await?) {
                 problems.extend(self.rehearse(own, purse, &mut import));
             }
@@ -219,8 +279,15 @@ impl MandatedPurses<'_> {
             Some(purse) if !self.is_genuine(&purse) => return all(Problem::NotSigned),
             Some(purse) => purse,
         };
+        // An order that was paid after all comes last, because other rows may have to free its money.
+        let mut entries = entries.to_vec();
+        entries.sort_by_key(|entry| {
+            let booked = purse.orders.get(usize::from(entry.id.number)).map(|order| order.state);
+            booked == Some(OrderState::Refused) && entry.state == OrderState::Paid
+        });
+        let may_correct = import.may_correct;
         let outlook = &mut import.outlook;
-        let mut rehearsal = Rehearsal { mandated: self, purse, outlook, commands: Vec::new() };
+        let mut rehearsal = Rehearsal { mandated: self, may_correct, purse, outlook, commands: Vec::new() };
         let problems =
             entries.iter().filter_map(|entry| Some((*entry, rehearsal.play(entry).err()?))).collect();
         let commands = rehearsal.commands;
@@ -232,6 +299,7 @@ impl MandatedPurses<'_> {
 /// A copy of a purse, as the commands so far would leave it.
 struct Rehearsal<'r> {
     mandated: &'r MandatedPurses<'r>,
+    may_correct: bool,
     purse: Purse,
     outlook: &'r mut ImportOutlook,
     commands: Vec<PurseCommand>,
@@ -260,6 +328,11 @@ impl Rehearsal<'_> {
             (_, OrderState::Open) => {}
             (OrderState::Open, _) => self.conclude(entry, order)?,
             (booked, state) if booked == state => self.outlook.already_booked.add(order.amount),
+            _ if self.may_correct => self.correct(entry, order)?,
+            _ if self.is_superseded(entry, order) => {
+                self.outlook.superseded.add(order.amount);
+                return Ok(());
+            }
             (booked, _) => return Err(Problem::Contradiction(booked)),
         }
         match entry.state {
@@ -307,14 +380,46 @@ impl Rehearsal<'_> {
         if !order.by_file {
             self.check_payers_are_done()?;
         }
-        let conclusion = match entry.state {
-            OrderState::Paid => Conclusion::Paid(order.amount),
-            _ => Conclusion::Refused(entry.reason.clone()),
-        };
+        let is_waiting = self.purse.note_kind().is_some_and(NoteKind::is_with_back_end);
+        if is_waiting && entry.state == OrderState::Refused && !armed(Mutant::RefuseWaiting) {
+            return Err(Problem::Waiting);
+        }
+        let conclusion = entry.conclusion(order);
         let now = self.mandated.now;
         let at = entry.paid_ms.map_or(now, |at| at.max(order.made_ms).min(now));
         self.purse.orders[usize::from(entry.id.number)].state = entry.state;
         self.commands.push(PurseCommand::Conclude { id: entry.id, conclusion, at });
+        Ok(())
+    }
+
+    /// Returns true if an order was corrected, and the entry may be from before that.
+    fn is_superseded<P>(&self, entry: &Entry<P>, order: Order) -> bool {
+        let answered_ms = entry.paid_ms.filter(|at| *at <= self.mandated.now);
+        self.purse.corrected.contains(&entry.id.number) && answered_ms <= order.concluded_ms
+    }
+
+    fn correct<P>(&mut self, entry: &Entry<P>, order: Order) -> Result<(), Problem<P>> {
+        let concluded_ms = order.concluded_ms.unwrap_or_default();
+        if self.is_superseded(entry, order) {
+            return Err(Problem::Superseded(concluded_ms));
+        }
+        if entry.state == OrderState::Refused {
+            self.outlook.returned.add(order.amount);
+            if armed(Mutant::ReturnStaysPaid) {
+                return Ok(());
+            }
+        } else if self.purse.sums().owed >= order.amount {
+            self.outlook.paid_after_all.add(order.amount);
+        } else {
+            return Err(self
+                .purse
+                .open_order()
+                .map_or(Problem::SpentAgain, |(open, _)| Problem::OrderedAgain(open)));
+        }
+        let at = self.mandated.now.max(concluded_ms.plus(Duration::from_millis(1)));
+        let conclusion = entry.conclusion(order);
+        self.purse.orders[usize::from(entry.id.number)].state = entry.state;
+        self.commands.push(PurseCommand::Correct { id: entry.id, concluded_ms, conclusion, at });
         Ok(())
     }
 

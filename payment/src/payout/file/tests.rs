@@ -1,5 +1,7 @@
 //! Tests of export, import and lapse, and the fixture that the tests of statements share.
 
+mod close;
+mod correct;
 mod export;
 mod import;
 mod lapse;
@@ -18,7 +20,7 @@ use crate::keyspace;
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::id::OrderId;
 use crate::payout::mandate::{Mandate, Pause, mandate_key};
-use crate::payout::purse::{OrderState, Purse};
+use crate::payout::purse::{Note, NoteKind, OrderState, Purse};
 use crate::payout::release::Releaser;
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::store;
@@ -85,6 +87,17 @@ impl Released {
     pub async fn store_mandate(&self) {
         let stored = self.scene.kv.put(mandate_key(BUILD).as_bytes(), &encode(&self.mandate)).await;
         stored.expect("no faults here");
+    }
+
+    /// Records that all nodes know the commands that correct payouts.
+    pub async fn upgrade(&self) {
+        self.scene.kv.put(store::UPGRADED_KEY.as_bytes(), b"{}").await.expect("no faults here");
+    }
+
+    /// Notes the back end's word about a user's first order, as a payer would.
+    pub async fn note(&self, user: u64, kind: NoteKind, text: &str) {
+        let note = Some(Note::new(kind, text));
+        self.execute(PurseCommand::Note { purse: order_id(user, 0).purse, orders: 1, note }).await;
     }
 
     pub async fn pause(&mut self) {

@@ -57,7 +57,8 @@ fn sentence(what: &Discrepancy, order: &str, user: &str) -> String {
             )
         }
         Discrepancy::Returned { fen, returned_fen } => format!(
-            "{order} is booked as paid with {} yuan, but {} yuan came back. Pay this user by hand.",
+            "{order} is booked as paid with {} yuan, but {} yuan came back. Book the return with \
+             `hongbao payout import --correct`.",
             yuan(*fen),
             yuan(*returned_fen)
         ),

@@ -6,8 +6,9 @@
 use std::path::{Path, PathBuf};
 
 use payment::payout::file::Tally;
-use payment::payout::file::export::{Bounds, ExportOutlook, Listed};
+use payment::payout::file::export::{Bounds, Contents, ExportOutlook, Listed};
 use payment::payout::mandate::Scope;
+use payment::payout::purse::Purse;
 use payment::payout::settings::Settings;
 use ticket::digest::Digest;
 use ticket::money::Fen;
@@ -28,13 +29,26 @@ pub trait OrderFile {
 /// An export that has changed nothing yet.
 pub struct ExportPlan {
     path: PathBuf,
-    bounds: Bounds,
+    contents: Contents,
     outlook: ExportOutlook,
 }
 
 impl ExportPlan {
     pub fn outlook(&self) -> &ExportOutlook {
         &self.outlook
+    }
+
+    /// Refuses repeated orders, for a file in which they would look like new ones.
+    pub fn check_no_repeats(&self) -> Result<()> {
+        if self.outlook.repeated.count > 0 {
+            let message = format!(
+                "{} are from earlier exports, and this file cannot mark them; add --new or, if no earlier file \
+                 has reached the bank, --repeat",
+                orders(self.outlook.repeated)
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(())
     }
 
     pub fn has_orders(&self) -> bool {
@@ -71,11 +85,24 @@ pub fn bounds(settings: Option<&Settings>, minimum: Option<Fen>, maximum: Option
 
 impl PayoutSession<'_> {
     /// Returns what an export to `path` would list. `Refused` while payouts are paused or payers may still pay.
-    pub async fn plan_export(&self, bounds: Bounds, path: &Path) -> Result<ExportPlan> {
+    pub async fn plan_export(&self, contents: impl Into<Contents>, path: &Path) -> Result<ExportPlan> {
+        let contents: Contents = contents.into();
         seal::check_replaceable(&*self.build.disk, path, &self.build.signer)?;
-        let outlook = self.purses.export_outlook(bounds).await;
+        let outlook = self.purses.export_outlook(contents.clone()).await;
         let outlook = outlook.map_err(|error| self.failure(error).of_read())?;
-        Ok(ExportPlan { path: path.to_owned(), bounds, outlook })
+        Ok(ExportPlan { path: path.to_owned(), contents, outlook })
+    }
+
+    /// Does the same for a file that leaves out the orders of earlier exports.
+    pub async fn plan_new_export(&self, contents: impl Into<Contents>, path: &Path) -> Result<ExportPlan> {
+        let contents = Contents { is_new_only: true, ..contents.into() };
+        let plan = self.plan_export(contents, path).await?;
+        if plan.outlook.not_repeated.count > 0 && self.build.disk.exists(path) {
+            let message =
+                format!("{} may be the only copy of earlier orders; give --out another name", path.display());
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
+        Ok(plan)
     }
 
     /// Stores the planned orders, and writes and signs the file. `on_start` is called once nothing more has to
@@ -90,8 +117,14 @@ impl PayoutSession<'_> {
         let key = SigningKey::load(&*self.build.disk, &self.build.path.join("keys/sign.key"));
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
         if plan.has_orders() {
-            // The whole file is approved, so the request stays the same when an interrupted export is repeated.
-            self.request(PayoutStep::Export(plan.outlook.listed().into())).await?;
+            let ExportOutlook { new, repeated, .. } = plan.outlook;
+            // Nodes of release 0.2.0 can only name the whole file.
+            let step = if repeated.count > 0 && self.is_upgraded().await? {
+                PayoutStep::ExportAgain { new: new.into(), repeated: repeated.into() }
+            } else {
+                PayoutStep::Export(plan.outlook.listed().into())
+            };
+            self.request(step).await?;
         }
         on_start();
         let outcome = self.store_and_write(plan, file, &key).await;
@@ -107,22 +140,29 @@ impl PayoutSession<'_> {
         mut file: impl OrderFile,
         key: &SigningKey,
     ) -> Result<SignedFile> {
-        self.purses.store_orders(plan.bounds, plan.outlook.new).await.map_err(|error| self.failure(error))?;
+        let stored = self.purses.store_orders(plan.contents.clone(), plan.outlook.new).await;
+        stored.map_err(|error| self.failure(error))?;
         let mut new = Tally::default();
         let mut repeated = Tally::default();
         let mut listing = self.purses.listing();
         while let Some(page) = listing.next_page().await.map_err(|error| self.failure(error))? {
-            for order in &page {
+            for order in page.iter().filter(|order| plan.contents.includes(order)) {
                 let tally = if order.is_new { &mut new } else { &mut repeated };
                 tally.add(order.amount);
                 file.add(order)?;
             }
         }
         check_approved(new.plus(repeated), plan.outlook.listed())?;
+        check_approved(repeated, plan.outlook.repeated)?;
+        self.keep_images(&is_exported).await?;
         file.publish()?;
         let digest = seal::sign(&*self.build.disk, &plan.path, key)?;
         Ok(SignedFile { new, repeated, digest })
     }
+}
+
+fn is_exported(purse: &Purse) -> bool {
+    purse.open_order().is_some_and(|(_, order)| order.by_file)
 }
 
 fn check_approved(listed: Tally, approved: Tally) -> Result<()> {

@@ -4,10 +4,11 @@
 
 use payment::payout::file::import::{Entry, Import, ImportOutlook, Problems};
 use payment::payout::mandate::Scope;
+use payment::payout::purse::Purse;
 use ticket::digest::Digest;
 
-use super::PayoutStep;
 use super::session::{PayoutSession, orders};
+use super::{Payments, PayoutStep};
 use crate::error::Result;
 
 /// A bank's file, as far as it could be read. `P` is a place in it.
@@ -43,10 +44,22 @@ impl ImportPlan {
 
     /// Describes the results, for a person and for the journal.
     pub fn describe(&self) -> Vec<String> {
-        let ImportOutlook { paid, refused, open, already_booked, recreated } = self.outlook();
+        let ImportOutlook {
+            paid,
+            refused,
+            open,
+            already_booked,
+            recreated,
+            returned,
+            paid_after_all,
+            superseded,
+        } = self.outlook();
         let always = [("paid", paid), ("refused, and owed again", refused)];
         let if_any = [
             ("of these, booked before", already_booked),
+            ("of these, booked as paid and now returned", returned),
+            ("of these, booked as refused and paid after all", paid_after_all),
+            ("ignored, because a later answer has corrected them", superseded),
             ("still open", open),
             ("lost in a restore, and made again", recreated),
         ];
@@ -67,13 +80,34 @@ impl PayoutSession<'_> {
         Ok(checked.and_then(|import| ImportPlan::of(results, import).ok_or_else(Vec::new)))
     }
 
+    /// Does the same for a bank's later answer, which may reverse results that are booked.
+    pub async fn plan_correction<'e, P: Clone + Ord>(
+        &self,
+        results: &'e BankResults<P>,
+    ) -> Result<Result<ImportPlan, Problems<'e, P>>> {
+        self.check_upgraded().await?;
+        let checked = self.purses.check_correction(&results.entries).await;
+        let checked = checked.map_err(|error| self.failure(error).of_read())?;
+        Ok(checked.and_then(|import| ImportPlan::of(results, import).ok_or_else(Vec::new)))
+    }
+
     /// Books the file's new results, if it has any. `Refused` until they are approved.
     pub async fn import(&self, plan: &ImportPlan) -> Result<()> {
-        if !plan.changes_books() {
-            return Ok(());
+        if plan.changes_books() {
+            self.book(plan).await?;
         }
-        let ImportOutlook { paid, refused, .. } = plan.outlook();
-        let step = PayoutStep::Import { file: plan.digest, paid: paid.into(), refused: refused.into() };
+        self.keep_images(&|purse: &Purse| plan.import.names(purse.id())).await
+    }
+
+    async fn book(&self, plan: &ImportPlan) -> Result<()> {
+        let ImportOutlook { paid, refused, returned, paid_after_all, .. } = plan.outlook();
+        let [paid, refused, returned, paid_after_all] =
+            [paid, refused, returned, paid_after_all].map(Payments::from);
+        let file = plan.digest;
+        let step = match returned.count + paid_after_all.count {
+            0 => PayoutStep::Import { file, paid, refused },
+            _ => PayoutStep::Correct { file, paid, refused, returned, paid_after_all },
+        };
         self.request(step).await?;
         let outcome = self.purses.import(&plan.import).await.map_err(|error| self.failure(error));
         self.finish(Scope::Import, &outcome, |()| plan.describe()).await;

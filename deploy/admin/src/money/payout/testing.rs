@@ -19,7 +19,7 @@ fn key() -> SigningKey {
 }
 
 pub fn mandate(backend: Backend) -> Mandate {
-    let terms = Terms { build: BUILD, event: "gala".to_owned(), backend, deadline_ms: DEADLINE };
+    let terms = Terms { build: BUILD, event: "gala".to_owned(), backend, deadline_ms: DEADLINE, rider: None };
     Mandate { format: FORMAT, signed: terms.sign(&key()), ceiling: AMOUNT, paused: None, grants: Vec::new() }
 }
 

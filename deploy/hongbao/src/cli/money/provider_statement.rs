@@ -9,6 +9,7 @@ use admin::money::Money;
 use admin::money::payout::{self, PayoutStep};
 use admin::text::{local_time, timezone};
 use clap::Args;
+use finance::profile::Profile;
 use finance::statement::{Comparison, StatedPeriod, add_file};
 use payment::reconcile::report::{PayoutFigures, StatementFile};
 use payment::reconcile::statement::{Books, Statement};
@@ -34,6 +35,9 @@ pub struct StatementArgs {
     /// Time until which the statements list every payment [default: the end of each file's last day]
     #[arg(long, value_name = "TIME", requires = "statement")]
     statement_until: Option<String>,
+    /// TOML file that maps a bank's columns, words and signs in the statements
+    #[arg(long, value_name = "FILE", requires = "statement")]
+    profile: Option<PathBuf>,
     /// Write all differences of the payouts to this .xlsx, .csv or .jsonl file. A report lists only 1,000
     #[arg(long, value_name = "FILE", requires = "statement")]
     differences: Option<PathBuf>,
@@ -79,9 +83,12 @@ impl StatementArgs {
         let until = parse("--statement-until", &self.statement_until)?;
         let stated = StatedPeriod::new(from, until).map_err(failure)?;
         let mut statement = Statement::new(build.manifest.build);
+        let profile = Profile::load(self.profile.as_deref()).map_err(failure)?;
         for path in &self.statement {
             eprintln!("hongbao: reading {}", path.display());
-            add_file(&mut statement, path, stated, &zone).map_err(failure)?;
+            if let Some(warning) = add_file(&mut statement, path, stated, &zone, &profile).map_err(failure)? {
+                eprintln!("hongbao: warning: {warning}");
+            }
         }
         Ok(statement)
     }

@@ -6,7 +6,6 @@
 //! Invariant: a node stays in cluster.toml, and keeps its certificates, until its journals are safe.
 
 use std::collections::BTreeMap;
-use std::fs;
 
 use admin::api::RevokeRequest;
 use admin::cluster::nodes::{self, NODES_PATH, NodeStep, NodesReport, journals};
@@ -137,7 +136,7 @@ async fn revoke(connected: &Connected, dir: &ClusterDir, id: NodeId) -> Result<u
     let mut certificates = BTreeMap::new();
     for name in names.iter().filter(|name| name.starts_with(&format!("{id}-"))) {
         let file = issued.join(name);
-        let chain = fs::read(&file).and_then(|text| Certificate::read_all(&text));
+        let chain = RealDisk.read(&file).and_then(|text| Certificate::read_all(&text));
         let chain = chain.context(ErrorKind::Invalid, format_args!("reading {}", file.display()))?;
         // A person's name may start like the node's.
         let is_its = |certificate: &Certificate| matches!(certificate.subject(&connected.cluster.name), Some(Subject::Node { node, .. }) if node == id);

@@ -1,10 +1,11 @@
-//! `hongbao payout export|verify|import|lapse`: paying by file, and ending the payouts of a build. They run on the
-//! machine that has the build directory.
+//! `hongbao payout export|verify|import|close|lapse`: paying by file, and ending the payouts of a build. They run
+//! on the machine that has the build directory.
 //!
 //! Invariant: a command changes purses only after its preview was confirmed.
 //!
 //! Not here: the steps and their rules (`admin::money::payout`).
 
+mod close;
 mod export;
 mod import;
 mod lapse;
@@ -38,15 +39,15 @@ pub enum FileCommand {
     ///
     /// Nothing changes unless every row agrees with the books. An empty status leaves its order open. It is
     /// safe to repeat.
-    Import {
-        /// CSV or XLSX with order_id, status and amount, such as an export with its status column filled in
-        file: PathBuf,
-        #[command(flatten)]
-        options: StepOptions,
-    },
+    Import(import::Import),
+    /// Close orders that the back end does not take, so that their money goes out in new ones
+    ///
+    /// Before the deadline, rejected orders above the maximum are replaced by smaller ones. After it, orders
+    /// that the back end never took are owed again, for `payout export` or `payout lapse`.
+    Close(close::Close),
     /// After the deadline, return to the sponsors what winners are still owed
     ///
-    /// This is final. Users with an open order are left out until `payout import` has concluded it.
+    /// This is final. Users with an open order are left out until `payout close` or `payout import` ends it.
     Lapse(StepOptions),
 }
 
@@ -54,7 +55,8 @@ pub(super) async fn run(command: FileCommand, format: Format) -> Result<()> {
     match command {
         FileCommand::Export(export) => Box::pin(export::run(export, format)).await,
         FileCommand::Verify { file, key } => verify::run(&file, &key, format),
-        FileCommand::Import { file, options } => Box::pin(import::run(&file, options, format)).await,
+        FileCommand::Import(import) => Box::pin(import::run(import, format)).await,
+        FileCommand::Close(close) => Box::pin(close::run(close, format)).await,
         FileCommand::Lapse(options) => Box::pin(lapse::run(options, format)).await,
     }
 }

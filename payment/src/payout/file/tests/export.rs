@@ -1,11 +1,13 @@
 //! Tests of `payout export`.
 
+use std::sync::Arc;
+
 use kvsvr::testing::Injector;
 use ticket::money::Fen;
 
 use super::{OWED, Released, UNBOUNDED, entry, tally};
 use crate::payout::file::FileError;
-use crate::payout::file::export::{Bounds, Listed};
+use crate::payout::file::export::{Bounds, Contents, Listed};
 use crate::payout::purse::OrderState;
 use crate::payout::settings::Backend;
 use crate::payout::testing::{login, order_id};
@@ -104,4 +106,19 @@ async fn an_interrupted_export_loses_and_doubles_no_order() {
         assert_eq!(amounts(&listed), OWED, "{when}");
         assert!(listed.iter().all(|line| line.id.number == 0), "{when}");
     }
+}
+
+#[tokio::test]
+async fn a_user_gets_an_order_once_he_has_an_account_and_a_file_of_new_orders_has_only_his() {
+    let released = Released::under(Backend::File).await;
+    let mandated = released.mandated(&released.scene.kv).await.expect("begun");
+    let payable = Some(Arc::new([login(1), login(3)].into()));
+    let contents = Contents { payable, ..UNBOUNDED.into() };
+    let outlook = mandated.export_outlook(contents.clone()).await.expect("read");
+    assert_eq!(outlook.without_account.first[0].user_id, login(2));
+    mandated.store_orders(contents, tally(3, 1_009)).await.expect("stored");
+    assert_eq!(released.money().await, [3, 1_006, 0, 0]);
+    let outlook =
+        mandated.export_outlook(Contents { is_new_only: true, ..UNBOUNDED.into() }).await.expect("read");
+    assert_eq!([outlook.listed(), outlook.not_repeated], [tally(1, 3), tally(2, 1_006)]);
 }

@@ -1,16 +1,20 @@
 //! `hongbao payout export`: stores orders, and then writes all open ones to a signed file.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use admin::error::Result;
 use admin::money::payout::export::{OrderFile, bounds};
 use admin::money::payout::session::{orders, users};
-use admin::text::rfc3339;
+use admin::text::timezone;
 use clap::Args;
+use finance::orders::{OrderTable, Template};
+use finance::payees::Payees;
+use finance::profile::Profile;
 use payment::payout::file::Tally;
-use payment::payout::file::export::{ExportOutlook, Listed};
+use payment::payout::file::export::{Contents, ExportOutlook, Listed};
 use serde::Serialize;
-use sheet::table::{Cell, Column, FileKind, Layout, TableFile};
+use sheet::table::FileKind;
 use shell::output::{Format, print};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
@@ -20,22 +24,8 @@ use ticket::money::Fen;
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 use crate::cli::export::failure;
 
-const LAYOUT: Layout = Layout {
-    sheet: "orders",
-    columns: &[
-        Column { name: "order_id", width: 36 },
-        Column { name: "payee", width: 38 },
-        Column { name: "amount_fen", width: 12 },
-        Column { name: "amount_yuan", width: 13 },
-        Column { name: "ordered_at", width: 26 },
-        Column { name: "listed", width: 8 },
-        Column { name: "status", width: 10 },
-        Column { name: "paid_at", width: 20 },
-        Column { name: "reason", width: 30 },
-    ],
-};
-const WITH_PAYERS: &str =
-    "whose open orders a payer made and may have paid; conclude those with `hongbao payout import`";
+const NO_ACCOUNT: &str = "who have no name or account in the list of payees; `-o json` names them all";
+const WITH_PAYERS: &str = "whose open orders a payer made and may have paid; conclude those with `hongbao payout close` or `payout import`";
 
 #[derive(Debug, Args)]
 pub struct Export {
@@ -50,6 +40,21 @@ pub struct Export {
     /// Largest order [default: payout.maximum_fen of cluster.toml, or none]
     #[arg(long, value_name = "YUAN", value_parser = Fen::parse_yuan)]
     maximum: Option<Fen>,
+    /// CSV or XLSX with each user's name and account. Users without one get no order. The cluster never sees it
+    #[arg(long, value_name = "FILE")]
+    payees: Option<PathBuf>,
+    /// TOML file with the columns of the bank's template
+    #[arg(long, value_name = "FILE")]
+    profile: Option<PathBuf>,
+    /// Write order ids of 22 characters instead of 32
+    #[arg(long)]
+    short_ids: bool,
+    /// Leave out the open orders of earlier exports
+    #[arg(long)]
+    new: bool,
+    /// List the open orders of earlier exports although the profile has no column that marks them
+    #[arg(long, conflicts_with = "new", requires = "profile")]
+    repeat: bool,
 }
 
 #[derive(Serialize)]
@@ -66,24 +71,12 @@ struct Exported<'a> {
     outlook: ExportOutlook,
 }
 
-/// A table with the columns of [`LAYOUT`].
-struct OrderTable(TableFile);
+/// The table, as the step writes to it.
+struct BankFile(OrderTable);
 
-impl OrderFile for OrderTable {
+impl OrderFile for BankFile {
     fn add(&mut self, order: &Listed) -> Result<()> {
-        let blank = Cell::Own("");
-        let added = self.0.add(&[
-            Cell::Own(&order.id.to_string()),
-            Cell::Text(&order.payee.to_string()),
-            Cell::Number(order.amount.get()),
-            Cell::Yuan(order.amount),
-            Cell::Own(&rfc3339(order.made_ms)),
-            Cell::Own(if order.is_new { "new" } else { "repeat" }),
-            blank,
-            blank,
-            blank,
-        ]);
-        added.map_err(failure)
+        self.0.add(order).map_err(failure)
     }
 
     fn publish(self) -> Result<()> {
@@ -92,18 +85,32 @@ impl OrderFile for OrderTable {
 }
 
 /// Runs `payout export`. Exits with 7 while payouts are paused, payers may still pay, or an approval is missing.
-pub(super) async fn run(Export { options, out, minimum, maximum }: Export, format: Format) -> Result<()> {
-    let kind = FileKind::of(&out).map_err(failure)?;
+pub(super) async fn run(export: Export, format: Format) -> Result<()> {
+    let Export { options, out, minimum, maximum, payees, profile, short_ids, new, repeat } = export;
+    FileKind::of(&out).map_err(failure)?;
+    let profile = Profile::load(profile.as_deref()).map_err(failure)?;
+    let payees = payees.map(|path| Payees::load(&path, &profile)).transpose().map_err(failure)?;
+    let payable = payees.as_ref().map(|payees| Arc::new(payees.users()));
+    let template = Template::new(&profile, payees, short_ids).map_err(failure)?;
     let dry_run = options.dry_run;
     let target = StepTarget::connect(options).await?;
     let bounds = bounds(target.connected.cluster.payout.as_ref(), minimum, maximum)?;
     let session = target.session().await?;
     eprintln!("hongbao: reading the purses");
-    let plan = session.plan_export(bounds, &out).await?;
+    let contents = Contents { payable, ..bounds.into() };
+    let plan = if new {
+        session.plan_new_export(contents, &out).await?
+    } else {
+        session.plan_export(contents, &out).await?
+    };
+    if !template.marks_repeats() && !repeat {
+        plan.check_no_repeats()?;
+    }
     let mut outlook = plan.outlook().clone();
     let mut digest = None;
     if !dry_run {
-        let table = OrderTable(TableFile::create(&out, kind, LAYOUT).map_err(failure)?);
+        let zone = timezone(&target.build.manifest.timezone);
+        let table = BankFile(OrderTable::create(&out, template, zone).map_err(failure)?);
         if plan.has_orders() {
             target.confirm(describe(&outlook)).await?;
         }
@@ -116,7 +123,7 @@ pub(super) async fn run(Export { options, out, minimum, maximum }: Export, forma
     if outlook.repeated.count > 0 {
         eprintln!(
             "hongbao: warning: {} may be in an earlier file too, and a bank may not recognise a repeated order id. \
-             Pay the lines marked `repeat` only if no earlier file has reached the bank.",
+             Pay them only if no earlier file has reached the bank; --new leaves them out.",
             orders(outlook.repeated)
         );
     }
@@ -137,11 +144,23 @@ pub(super) async fn run(Export { options, out, minimum, maximum }: Export, forma
 }
 
 fn describe(outlook: &ExportOutlook) -> String {
-    let ExportOutlook { new, repeated, deferred, below_minimum, with_payers, stopped } = outlook;
+    let ExportOutlook {
+        new,
+        repeated,
+        deferred,
+        below_minimum,
+        not_repeated,
+        without_account,
+        with_payers,
+        stopped,
+    } = outlook;
     let mut lines = vec![format!("to pay: {}", orders(outlook.listed()))];
     if repeated.count > 0 {
         lines.push(format!("new: {}", orders(*new)));
         lines.push(format!("repeated from earlier exports: {}", orders(*repeated)));
+    }
+    if not_repeated.count > 0 {
+        lines.push(format!("left out, because earlier exports made them: {}", orders(*not_repeated)));
     }
     if deferred.count > 0 {
         lines.push(format!("for the next export, once these results are imported: {}", users(*deferred)));
@@ -149,6 +168,7 @@ fn describe(outlook: &ExportOutlook) -> String {
     if below_minimum.count > 0 {
         lines.push(format!("below the minimum: {}", users(*below_minimum)));
     }
+    lines.extend(left_out(without_account, NO_ACCOUNT));
     lines.extend(left_out(with_payers, WITH_PAYERS));
     lines.extend(left_out(stopped, STOPPED));
     lines.join("\n")

@@ -9,7 +9,8 @@ use ticket::id::BuildId;
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 
-const OPEN: &str = "whose open orders may be paid; conclude those with `hongbao payout import`";
+const OPEN: &str =
+    "whose open orders may be paid; conclude those with `hongbao payout close` or `payout import`";
 
 #[derive(Serialize)]
 struct Lapsed<'a> {
@@ -32,8 +33,10 @@ pub(super) async fn run(options: StepOptions, format: Format) -> Result<()> {
     let due = outlook.due;
     let preview = describe(format!("{} go back to the sponsors for good", users(due)), &outlook);
     let mut lapsed = Tally::default();
-    if !dry_run && due.count > 0 {
-        target.confirm(preview.clone()).await?;
+    if !dry_run {
+        if due.count > 0 {
+            target.confirm(preview.clone()).await?;
+        }
         lapsed = session.lapse(&outlook).await?;
     }
     if !dry_run && lapsed != due {

@@ -1,4 +1,4 @@
-//! The options, the confirmation and the words that export, import and lapse share.
+//! The options, the confirmation and the words that export, import, close and lapse share.
 
 use admin::connection::Connected;
 use admin::error::Result;
@@ -43,6 +43,9 @@ pub(super) struct StepTarget {
 impl StepTarget {
     pub async fn connect(options: StepOptions) -> Result<StepTarget> {
         let (connected, build) = options.place.open()?;
+        if !options.dry_run {
+            crate::cli::catch_up::if_behind(&connected, &build).await?;
+        }
         let treasury = Treasury::connect(&connected, &build).await?;
         Ok(StepTarget { connected, build, treasury, options })
     }

@@ -1,0 +1,32 @@
+//! The records beside the books that a treasurer's step reads or writes: of the upgrade, and the payout log.
+//!
+//! Invariant: a step succeeds only after the build directory has what it changed, so a restore loses none.
+
+use payment::payout::purse::Purse;
+use payment::payout::store::NOT_UPGRADED;
+
+use super::session::PayoutSession;
+use crate::error::{Context, ErrorKind, OpError, Result};
+
+impl PayoutSession<'_> {
+    /// Copies the purses that a step has touched to the payout log.
+    pub(super) async fn keep_images(&self, is_touched: &(dyn Fn(&Purse) -> bool + Sync)) -> Result<()> {
+        let log = self.build.payout_log();
+        let kept = self.purses.keep_images(&log, is_touched).await.map_err(|error| self.failure(error))?;
+        kept.context(
+            ErrorKind::Other,
+            "the books have this step, but the build directory lacks it; repeat the command",
+        )
+    }
+
+    pub(super) async fn is_upgraded(&self) -> Result<bool> {
+        self.purses.is_upgraded().await.map_err(|error| self.failure(error).of_read())
+    }
+
+    pub(super) async fn check_upgraded(&self) -> Result<()> {
+        if !self.is_upgraded().await? {
+            return Err(OpError::new(ErrorKind::Refused, NOT_UPGRADED));
+        }
+        Ok(())
+    }
+}
