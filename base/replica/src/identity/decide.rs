@@ -62,7 +62,8 @@ pub(super) fn check(
     if kept.cluster != cluster {
         return Err(format!(
             "this disk belongs to cluster {:?}, but this node serves cluster {cluster:?}. Correct data_dir \
-             in cluster.toml, or mount the right disk there",
+             in cluster.toml, or mount the right disk there. If the cluster was restored from a snapshot, move \
+             this data directory away and unpack the node's new bundle",
             kept.cluster
         ));
     }
