@@ -27,6 +27,8 @@ pub struct ReplicaConfig {
     pub keep_entries: u64,
     /// Maximum size of those entries.
     pub keep_bytes: u64,
+    /// Maximum size of the log that a leader keeps for a member that answers and is catching up.
+    pub catch_up_bytes: u64,
     /// Time after which the outcome of a proposal is unknown.
     pub propose_deadline: Duration,
     pub read_deadline: Duration,
@@ -46,6 +48,7 @@ impl Default for ReplicaConfig {
             snapshot_every_bytes: 64 << 20,
             keep_entries: 5_000,
             keep_bytes: 32 << 20,
+            catch_up_bytes: 1 << 30,
             propose_deadline: Duration::from_secs(5),
             read_deadline: Duration::from_secs(2),
             transfer_deadline: Duration::from_secs(5),
@@ -84,9 +87,8 @@ impl ReplicaConfig {
             // `network::pace` makes a leader without a quorum give way.
             quorum_loss_probe_interval: None,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every_entries),
-            max_in_snapshot_log_to_keep: self.keep_entries,
-            // A range deletion costs the same for one entry as for a thousand.
-            purge_batch_size: (self.keep_entries / 4).clamp(1, 1_024),
+            // `retention` purges the log.
+            max_in_snapshot_log_to_keep: u64::MAX,
             // Entries that are still there are cheaper than a snapshot of everything.
             replication_lag_threshold: self.snapshot_every_entries.saturating_mul(4).max(100_000),
             install_snapshot_timeout: 10_000,

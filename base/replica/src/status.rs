@@ -63,4 +63,6 @@ pub struct Counts {
     pub reads: u64,
     /// Quorum rounds that the read barriers needed.
     pub read_rounds: u64,
+    /// Whole snapshots that a leader has sent.
+    pub snapshots_received: u64,
 }

@@ -171,6 +171,7 @@ impl Group {
     pub(super) async fn install_snapshot(&self, vote: Vote, snapshot: StateSnapshot) -> Result<Vote, Status> {
         check_vote(&self.raft, &vote).map_err(unavailable)?;
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?;
+        self.counts.lock().snapshots_received += 1;
         Ok(answer.vote)
     }
 }

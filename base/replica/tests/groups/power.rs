@@ -78,6 +78,7 @@ pub struct Machine {
     state: SimDisk,
     /// Time that is added to each sync of the log.
     pub slowness: Arc<Mutex<Duration>>,
+    pub replica: ReplicaConfig,
 }
 
 /// Commands that clients have sent, and those acknowledged.
@@ -108,7 +109,10 @@ impl Machine {
         let log = SimDisk::new();
         let state = SimDisk::new();
         log.set_faults(faults);
-        Machine { name, dir: tempfile::tempdir().expect("a directory"), log, state, slowness: Arc::default() }
+        let dir = tempfile::tempdir().expect("a directory");
+        let replica =
+            ReplicaConfig { snapshot_every_entries: 40, keep_entries: 8, ..ReplicaConfig::default() };
+        Machine { name, dir, log, state, slowness: Arc::default(), replica }
     }
 
     fn cut(&self, chance: &Chance) {
@@ -117,13 +121,8 @@ impl Machine {
         }
     }
 
-    /// Starts the node's member of a group that the first of `voters` founds.
-    pub async fn start(
-        &self,
-        net: &(impl Net + Clone + 'static),
-        chance: &Chance,
-        voters: &[&str],
-    ) -> Result<Running, HostError> {
+    /// Starts the node, without a group.
+    pub async fn boot(&self, net: &(impl Net + Clone + 'static), chance: &Chance) -> Arc<Host> {
         let log: Arc<dyn Engine> = SimEngine::open(&self.log);
         let state: Arc<dyn Engine> = SimEngine::open(&self.state);
         let identity = identity::settle(&RealDisk, self.dir.path(), "test", node(self.name), &*log, &*state);
@@ -135,10 +134,18 @@ impl Machine {
             Box::pin(sleep(Duration::from_micros(below(&syncs, 8_000)) + *slowness.lock()))
         };
         let log_writer = LogWriter::start_task(Arc::clone(&log), Arc::new(pause));
-        let replica =
-            ReplicaConfig { snapshot_every_entries: 40, keep_entries: 8, ..ReplicaConfig::default() };
         let engines = Engines { log, log_writer, state };
-        let host = host((engines, identity), replica, Arc::new(net.clone()), &address(self.name)).await;
+        host((engines, identity), self.replica.clone(), Arc::new(net.clone()), &address(self.name)).await
+    }
+
+    /// Starts the node's member of a group that the first of `voters` founds.
+    pub async fn start(
+        &self,
+        net: &(impl Net + Clone + 'static),
+        chance: &Chance,
+        voters: &[&str],
+    ) -> Result<Running, HostError> {
+        let host = self.boot(net, chance).await;
         let founder = node(voters[0]);
         let voters: Vec<_> = voters.iter().map(|name| (node(name), address(name))).collect();
         let group = host.add_group(GROUP, Chain::default(), &voters, founder).await?;
