@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tests::event::shake_until_won;
 use tests::{Endpoint, LIBFAKETIME, NODES, Ran, bearer, free_base_port, path, program, run, within};
 
 /// Time after which a wait counts as a hang.
@@ -299,8 +300,7 @@ impl OldCluster {
 
     /// Shakes until a packet is won; returns the answer.
     pub fn win(&self, node: &str, token: &str) -> Value {
-        let shake = || self.ask(node, "/v1/shake", token, Some(json!({})));
-        within(PATIENCE, "a packet is won", || Some(shake()).filter(|answer| answer["outcome"] == "packet"))
+        shake_until_won(node, || self.ask(node, "/v1/shake", token, Some(json!({}))))
     }
 
     /// Opens the ticket of a shake's answer.

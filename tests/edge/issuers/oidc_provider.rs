@@ -1,11 +1,9 @@
-//! npm's `oidc-provider` on loopback. The first run installs the versions of `package-lock.json` into the user's cache.
+//! npm's `oidc-provider` on loopback.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
-use tests::{Background, free_base_port, here, run, within};
-use ticket::digest::Digest;
+use tests::{Background, free_base_port, here, npm, run, within};
 
 use super::HANG;
 
@@ -16,13 +14,9 @@ pub struct OidcProvider {
 
 impl OidcProvider {
     pub fn start() -> OidcProvider {
-        let installed = install();
-        let script = std::fs::read_to_string(here().join("edge/issuers/provider.js")).expect("the script");
+        let mut node = npm::node(&here().join("edge/issuers/provider.js"));
         let port = free_base_port();
-        // A script that is given as text finds its packages in the working directory.
-        let mut node = Command::new("node");
-        node.args(["--input-type=module", "--eval", &script, "provider.js", &port.to_string()]);
-        let provider = OidcProvider { port, _process: Background::start(node.current_dir(installed)) };
+        let provider = OidcProvider { port, _process: Background::start(node.arg(port.to_string())) };
         let keys = format!("{}/jwks", provider.issuer());
         within(HANG, "the provider serves", || (run(curl().arg(&keys)).code == 0).then_some(()));
         provider
@@ -52,28 +46,4 @@ fn curl() -> Command {
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--show-error", "--fail-with-body", "--noproxy", "*"]);
     curl
-}
-
-/// Installs the packages, unless they are there. Returns their directory.
-fn install() -> PathBuf {
-    let source = here().join("edge/issuers");
-    let lock = std::fs::read(source.join("package-lock.json")).expect("the lock file");
-    let home_cache = || std::env::home_dir().expect("a home directory").join(".cache");
-    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(home_cache, PathBuf::from).join("hongbao");
-    let installed = cache.join(format!("oidc-provider-{:.12}", Digest::of(&lock).to_string()));
-    if installed.exists() {
-        return installed;
-    }
-    std::fs::create_dir_all(&cache).expect("the cache");
-    let partial = tempfile::tempdir_in(&cache).expect("a directory");
-    for file in ["package.json", "package-lock.json"] {
-        std::fs::copy(source.join(file), partial.path().join(file)).expect("copied");
-    }
-    let mut npm = Command::new("npm");
-    npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(partial.path());
-    run(&mut npm).expect(0);
-    // Another run may have been faster.
-    let renamed = std::fs::rename(partial.path(), &installed);
-    assert!(installed.exists(), "cannot make {}: {renamed:?}", installed.display());
-    installed
 }

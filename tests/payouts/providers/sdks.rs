@@ -1,27 +1,19 @@
 //! Alipay's own SDK and an SDK for WeChat Pay judge our signatures, and sign answers for us.
 //!
-//! These signatures are deterministic. So with our nonce and time, an SDK must produce our very header. The first
-//! run installs the versions of `package-lock.json` into the user's cache.
-
-use std::path::PathBuf;
-use std::process::Command;
+//! These signatures are deterministic. So with our nonce and time, an SDK must produce our very header.
 
 use serde_json::{Value, json};
 use tests::providers::alipay_server::{APP, AlipayServer};
 use tests::providers::server::{Delivery, Request, pairs};
 use tests::providers::wechat_server::{MERCHANT, MERCHANT_SERIAL, WechatServer};
-use tests::{here, run};
-use ticket::digest::Digest;
+use tests::{here, npm, run};
 
 use super::client::{Client, OPENID, USER_ID, kind, paid, transfer};
 
 /// Runs a task of `judge.js`.
 fn judge(task: &str, input: &Value) -> Value {
-    let script = std::fs::read_to_string(here().join("payouts/providers/judge.js")).expect("the script");
-    // A script that is given as text finds its packages in the working directory.
-    let mut node = Command::new("node");
-    node.args(["--input-type=module", "--eval", &script, "judge.js", task, &input.to_string()]);
-    run(node.current_dir(install())).expect(0).json()
+    let mut node = npm::node(&here().join("payouts/providers/judge.js"));
+    run(node.arg(task).arg(input.to_string())).expect(0).json()
 }
 
 fn signed_by(task: &str, key: &str, body: &Value) -> Delivery {
@@ -113,28 +105,4 @@ fn an_answer_that_the_sdk_for_wechat_pay_signs_is_paid_unless_it_is_altered() {
     }
     assert_eq!(client.ask(&order), paid(888));
     assert_eq!(kind(&client.ask(&order)), "Unknown");
-}
-
-/// Installs the packages, unless they are there. Returns their directory.
-fn install() -> PathBuf {
-    let source = here().join("payouts/providers");
-    let lock = std::fs::read(source.join("package-lock.json")).expect("the lock file");
-    let home_cache = || std::env::home_dir().expect("a home directory").join(".cache");
-    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(home_cache, PathBuf::from).join("hongbao");
-    let installed = cache.join(format!("payout-sdks-{:.12}", Digest::of(&lock).to_string()));
-    if installed.exists() {
-        return installed;
-    }
-    std::fs::create_dir_all(&cache).expect("the cache");
-    let partial = tempfile::tempdir_in(&cache).expect("a directory");
-    for file in ["package.json", "package-lock.json"] {
-        std::fs::copy(source.join(file), partial.path().join(file)).expect("copied");
-    }
-    let mut npm = Command::new("npm");
-    npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(partial.path());
-    run(&mut npm).expect(0);
-    // Another run may have been faster.
-    let renamed = std::fs::rename(partial.path(), &installed);
-    assert!(installed.exists(), "cannot make {}: {renamed:?}", installed.display());
-    installed
 }
