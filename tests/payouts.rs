@@ -3,7 +3,9 @@
 mod control;
 mod files;
 mod follow;
+mod killed_node;
 mod payer_crashes;
 mod providers;
+mod terms;
 mod user_view;
 mod wallet;

@@ -23,6 +23,7 @@ pub mod journals;
 mod plan;
 mod progress;
 mod ranked;
+pub mod recover;
 pub mod release;
 pub mod report;
 mod run;
@@ -30,6 +31,7 @@ mod scan;
 mod slices;
 mod spill;
 pub mod statement;
+mod tail;
 
 pub(crate) use accepted::count_settled;
 pub use checkpoint::FORMAT as CHECKPOINT_FORMAT;

@@ -231,10 +231,6 @@ fn a_companys_event_survives_a_zone_and_pays_exactly_what_users_were_told() {
     let followed =
         within(PATIENCE, "the follower ends by itself", || follower.0.try_wait().expect("a child"));
     assert!(followed.success(), "{followed}");
-    let plain_reconcile = operator.next_line("reconcile run");
-    // Whether the killed node has lost entries of its journal is a matter of chance.
-    let code = operator.type_in(&plain_reconcile).code;
-    assert_ne!(code, 2, "the page's command is not understood");
     operator.insist("reconcile run");
     operator.next("payout status");
     let promised: BTreeMap<String, u64> = told.iter().map(|it| (it.user.clone(), it.amount_fen)).collect();
@@ -247,8 +243,7 @@ fn a_companys_event_survives_a_zone_and_pays_exactly_what_users_were_told() {
     operator.type_in("hongbao export winners --build build --out winners.xlsx").expect(0);
     assert_eq!(exported_winners(&folder.path().join("winners.xlsx")), told);
     let told_fen: u64 = told.iter().map(|winner| winner.amount_fen).sum();
-    let last_report =
-        operator.type_in("hongbao reconcile run --build build --accept unjournalled --reason test -o json");
+    let last_report = operator.type_in("hongbao reconcile run --build build -o json");
     let totals = &last_report.expect(0).json()["report"]["totals"];
     assert_eq!(totals["credited_fen"], told_fen);
     assert_eq!(totals["refunded_fen"], BUDGET_FEN - told_fen);

@@ -176,8 +176,7 @@ fn settle(zones: &Zones, build: &str, opened: &Opened) {
     let operate = |line: &str| operate(zones.dir(), line);
     operate("deploy close --grace 0 --yes --event storm").expect(0);
     within(SETTLED_WITHIN, "plan, rows, books and queue agree", || {
-        let accept = "--accept unjournalled --reason killed";
-        (operate(&format!("reconcile run --credit {accept} --build {build}")).code == 0).then_some(())
+        (operate(&format!("reconcile run --credit --build {build}")).code == 0).then_some(())
     });
     operate(&format!("refund run --build {build} --yes")).expect(0);
     let books = operate(&format!("refund show --build {build} -o json")).expect(0).json();

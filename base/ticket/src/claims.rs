@@ -18,6 +18,8 @@
 
 use std::collections::BTreeMap;
 
+use world::UnixMs;
+
 use crate::control::{ClaimKind, ClaimPlace, ClaimRecord, ControlError, ReturnRecord, decode};
 pub use crate::id::Owner;
 use crate::id::{BuildId, FileNo, SlotNo};
@@ -33,12 +35,17 @@ pub struct Owned {
     pub owner: Owner,
     /// First record after the range, returned records left out.
     pub to: u32,
+    /// Time of the claim, and the unissued records that its owner held with it.
+    pub at_ms: UnixMs,
+    pub held: u32,
 }
 
 #[derive(Clone, Debug)]
 struct Claimed {
     owner: Owner,
     to: u32,
+    at_ms: UnixMs,
+    held: u32,
     returned_from: Option<u32>,
     /// True once a free range began at its place.
     counts: bool,
@@ -73,7 +80,8 @@ impl SlotClaims {
     /// Adds a claim. The first claim of a place wins.
     pub fn claim(&mut self, place: ClaimPlace, record: &ClaimRecord) {
         let owner = Owner { node: record.node, boot_epoch: record.boot_epoch };
-        let claimed = Claimed { owner, to: record.to, returned_from: None, counts: false };
+        let ClaimRecord { to, at_ms, held, .. } = *record;
+        let claimed = Claimed { owner, to, at_ms, held, returned_from: None, counts: false };
         self.claims.entry(place).or_insert(claimed);
         if let Some(to) = self.free.remove(&place) {
             self.release(place, to);
@@ -144,7 +152,7 @@ impl SlotClaims {
             let to = claimed.returned_from.unwrap_or(claimed.to);
             assert!(place.from <= to, "a claim gives back more than it holds");
             assert!(to <= claimed.to, "a claim gives back more than it holds");
-            (*place, Owned { owner: claimed.owner, to })
+            (*place, Owned { owner: claimed.owner, to, at_ms: claimed.at_ms, held: claimed.held })
         })
     }
 }
@@ -152,7 +160,7 @@ impl SlotClaims {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use world::{Epoch, UnixMs};
+    use world::Epoch;
 
     use super::*;
     use crate::control::FORMAT;

@@ -3,12 +3,15 @@
 //! Invariant: only the build directory that its event names moves money.
 
 pub mod archive;
+pub mod catch_up;
 mod credit;
 pub mod deletion;
+mod disk_space;
 pub mod gate;
 pub mod payout;
 mod refund;
 pub mod release;
+pub mod restored;
 pub mod snapshot;
 pub mod support;
 pub mod users;
@@ -34,12 +37,11 @@ use world::Clock;
 use world::clock::SystemClock;
 
 pub use self::refund::{RefundOutcome, check_refund_is_due, refund_error};
-use crate::api::NodeReport;
 use crate::clients;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
-use crate::event::issues::Chunks;
+use crate::event::issues::{Chunks, running_processes};
 use crate::http::json_body;
 use crate::money::users::UserIds;
 use crate::security::people::{MoneyRequest, MoneyStep};
@@ -190,18 +192,16 @@ impl Money {
             }
             // The last packets may have been settled before their entries were written.
             tokio::time::sleep(JOURNALLED_WITHIN).await;
+            disk_space::check_nodes(connected).await?;
             self.compare(connected).await
         })
     }
 
     async fn compare(&self, connected: &Connected) -> Result<Report> {
-        let (reports, collected) =
-            tokio::join!(connected.reports(&connected.cluster.nodes), self.collect_journals(connected));
+        let (running, collected) =
+            tokio::join!(running_processes(connected), self.collect_journals(connected));
         collected?;
-        let running = |(node, report): (_, Result<NodeReport>)| {
-            Some(Owner { node, boot_epoch: report.ok()?.boot_epoch? })
-        };
-        let report = reconcile::reconcile(&self.sources, reports.into_iter().filter_map(running).collect());
+        let report = reconcile::reconcile(&self.sources, running);
         match report.await {
             Err(ReconcileError::Kv(denied @ KvError::Denied(_))) => Err(denied.into()),
             report @ Err(ReconcileError::Amended) => report.context(ErrorKind::Conflict, "reconciling"),
@@ -220,8 +220,11 @@ impl Money {
         let expected = chunks.remaining();
         while let Some((name, bytes)) = chunks.fetch().await {
             self.sources.progress.tell(Stage::Collecting, expected - chunks.remaining(), Some(expected));
-            if let Err(error) = publish_chunk(disk, dir, name, &bytes) {
-                tracing::warn!(%name, %error, "cannot write a part of a journal to the build directory");
+            match publish_chunk(disk, dir, name, &bytes) {
+                // A follower in the same directory has just written it.
+                Err(error) if disk_space::is_other_writer(&error) => {}
+                written => written
+                    .context(ErrorKind::Other, format!("cannot write the journals to {}", dir.display()))?,
             }
         }
         Ok(())

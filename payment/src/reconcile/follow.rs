@@ -9,18 +9,21 @@
 //! restarted follower reads journals and rows again, and finds the earlier packets in their purses.
 //!
 //! Invariant: a packet is released only if its row agrees with the ticket files, and the journal of the process
-//! that had claimed it names the row's user. That holds for packets that were credited at once, too. The
-//! follower rejects nothing. It reads the event after the rows and chunks that it is about to judge, so it never
+//! that had claimed it names the row's user, or that process was killed before it could (`killed`). That holds
+//! for packets that were credited at once, too.
+//!
+//! The follower rejects nothing. It reads the event after the rows and chunks that it is about to judge, so it never
 //! judges the packets of an amendment by an earlier edition.
 //!
 //! Memory: two bits for each issued packet. About 30 bytes for each issued packet that is not done, and 32
-//! more during its first minute. About 60 bytes for each row that waits.
+//! more during its first minute. About 100 bytes for each row that waits.
 //!
 //! Not here: the checks that need books at rest (accounts, the queue's counts, the number of forgeries), which
 //! the full reconcile makes. Grants and the fetching of journals are in crate `admin`.
 
 mod examine;
 mod intake;
+mod killed;
 mod known;
 mod lookups;
 mod marks;
@@ -43,6 +46,8 @@ use ticket::money::Fen;
 use ticket::sign::VerifyingKey;
 
 use self::examine::Unanswered;
+use self::killed::Killed;
+pub use self::killed::explained_max;
 use self::known::{Aside, Known};
 use self::lookups::{Lookup, Lookups};
 use self::marks::Spot;
@@ -54,6 +59,7 @@ use super::audit::read_row;
 use super::plan::Tally;
 use crate::events::{self, Backlog};
 use crate::keyspace::{self, AccountKind};
+use crate::payout::log::{LogError, PayoutLog};
 use crate::payout::release::{Released, Releaser};
 use crate::reconcile::report::FindingKind;
 use crate::refund;
@@ -89,6 +95,7 @@ pub struct Follower {
     /// Chunks in the build directory that are still to be read, the newest last.
     chunks: Vec<ChunkName>,
     known: Known,
+    killed: Killed,
     lookups: Lookups,
     sweep: Sweep,
     /// Uptimes of the next comparison with the accounts, and of the next sweep that runs in any case.
@@ -115,6 +122,7 @@ impl Follower {
             issuers: BTreeMap::new(),
             chunks: Vec::new(),
             known: Known::default(),
+            killed: Killed::default(),
             lookups: Lookups::default(),
             sweep: Sweep::default(),
             compare_at: Duration::ZERO,
@@ -135,6 +143,11 @@ impl Follower {
         Ok(())
     }
 
+    /// Keeps the payout log in the directory of the adopted edition.
+    pub fn move_log(&mut self, next: PayoutLog) -> Result<(), LogError> {
+        self.releaser.move_log(next)
+    }
+
     /// Tells the follower of chunks in the build directory. Each must be told only once. The last are read
     /// first, so that new winners do not wait while a restarted follower reads the old journals.
     pub fn add_chunks(&mut self, names: impl IntoIterator<Item = ChunkName>) {
@@ -143,7 +156,7 @@ impl Follower {
 
     /// Begins a new sweep. Once a round is `Idle` again, every row that exists now has been judged.
     pub fn sweep_now(&mut self) {
-        self.sweep.begin();
+        self.sweep.begin_anew();
     }
 
     pub fn progress(&self) -> Progress {
@@ -152,6 +165,7 @@ impl Follower {
             credited: self.credited,
             released: self.released,
             unjournalled: self.known.aside(Aside::Unjournalled),
+            without_journal: self.known.aside(Aside::Vouched),
             left: self.known.aside(Aside::Left),
             unopened: self.known.unopened(),
             unread_chunks: self.chunks.len() as u64,
@@ -180,6 +194,7 @@ impl Follower {
             for _ in 0..PAGES_PER_ROUND {
                 self.sweep_page().await?;
             }
+            self.explain_waiting(now).await?;
             Ok(if self.sweep.is_running() { Pace::Sweeping } else { Pace::Idle })
         })
     }

@@ -5,7 +5,8 @@
 //!   a journal gives it to the row's user      confirmed
 //!   a journal gives it to another user        a difference; never credited
 //!   in no journal, claimed by nobody          a difference
-//!   in no journal, claimed by a process       unjournalled, as after a kill; the report is incomplete
+//!   in no journal, in the tail of a process   explained by its kill (`tail`)
+//!   in no journal, otherwise claimed          unjournalled; the report is incomplete
 //!     and the gap lasts several seconds       the process's journal also counts as missing
 //!     and the process has no chunk            missing too: a journal has a chunk before its first packet
 //!     and the process still runs              missing too: it lost nothing, so somebody else has its key
@@ -29,10 +30,10 @@ use std::sync::Arc;
 use futures_util::TryStreamExt;
 use kvsvr::api::{Kv, KvError};
 use ticket::claims::{Owner, SlotClaims};
-use ticket::control::{EventRecord, IssuerRecord, claim_pages, decode, issuers_prefix};
+use ticket::control::{EventRecord, IssuerRecord, claim_pages, decode, issuers_prefix, key_list_key};
 use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
-use ticket::keys::{ProofMaster, endorsement};
+use ticket::keys::{KeyList, ProofMaster, endorsement};
 use ticket::manifest::Manifest;
 use ticket::sign::VerifyingKey;
 use ticket::user::NameKey;
@@ -42,13 +43,10 @@ use super::audit::Auditor;
 use super::plan::{Difference, PlanFiles, PlanSlice, Tally};
 use super::ranked::Section;
 use super::report::Finding;
+use super::tail::{Claim, LOST_MS_MAX, Tail};
 use super::{ReconcileError, Sources};
 use crate::events::event_of;
 use crate::row::Row;
-
-/// Maximum time span of the issues that a process's journal may lack. A process writes its journal every
-/// second.
-const LOST_MS_MAX: u64 = 5_000;
 
 /// Returns the keys that verify the journals of a build.
 pub async fn issuers(kv: &dyn Kv, build: BuildId) -> Result<BTreeMap<Owner, VerifyingKey>, KvError> {
@@ -97,6 +95,10 @@ pub(super) fn claimant(claims: &SlotClaims, event: Option<&EventRecord>, row: &R
     }
 }
 
+fn process_name(Owner { node, boot_epoch }: &Owner) -> String {
+    format!("{node} (start {boot_epoch})")
+}
+
 pub(super) struct Journals<'a> {
     sources: &'a Sources,
     manifest: &'a Manifest,
@@ -107,9 +109,13 @@ pub(super) struct Journals<'a> {
     /// The records of each file that some process owns.
     owned: BTreeMap<FileNo, Vec<Range<u32>>>,
     event: Option<EventRecord>,
+    /// `None` if it is missing or damaged.
+    key_list: Option<KeyList>,
+    /// The time before the claims were read.
+    opened_at: UnixMs,
     /// Reason why a claim or a return cannot be read.
     contradiction: Option<String>,
-    /// First and last issue of each process that no journal has.
+    /// First and last issue of each process that no journal has and no tail explains.
     unjournalled: BTreeMap<Owner, (UnixMs, UnixMs)>,
     missing: BTreeSet<Owner>,
 }
@@ -130,6 +136,8 @@ impl<'a> Journals<'a> {
                 missing.insert(name.issuer);
             }
         }
+        let list_key = key_list_key(manifest.build);
+        let stored_list = sources.kv.get(list_key.as_bytes()).await?;
         let mut journals = Journals {
             sources,
             manifest,
@@ -139,6 +147,8 @@ impl<'a> Journals<'a> {
             claims: BTreeMap::new(),
             owned: BTreeMap::new(),
             event: event_of(&*sources.kv, manifest.build).await?,
+            key_list: stored_list.and_then(|pair| decode(&list_key, &pair.value).ok()),
+            opened_at: sources.clock.now(),
             contradiction: None,
             unjournalled: BTreeMap::new(),
             missing,
@@ -197,13 +207,65 @@ impl<'a> Journals<'a> {
         claimant(self.claims.get(&row.slot)?, self.event.as_ref(), row)
     }
 
-    /// Classifies a row that is in no journal as unjournalled or never issued.
-    pub fn explain(&mut self, row: &Row, auditor: &mut Auditor<'_>) {
+    /// Returns the tails of the processes that have ended, whose journals have no gap and whose nodes are not
+    /// revoked. `is_final` is given the last chunk of each journal, and returns false if its process runs.
+    pub fn tails(&mut self, is_final: impl Fn(ChunkName) -> bool) -> BTreeMap<Owner, Tail> {
+        let mut last_chunks = BTreeMap::new();
+        for name in self.chunks.iter() {
+            last_chunks.insert(name.issuer, *name);
+        }
+        last_chunks.retain(|_, last| is_final(*last));
+        let claims = self.claims_of(|owner| last_chunks.contains_key(owner));
+        let mut tails = BTreeMap::new();
+        for (owner, claims) in claims {
+            tails.extend(self.tail(last_chunks[&owner], &claims).map(|tail| (owner, tail)));
+        }
+        tails
+    }
+
+    /// Returns the claims of some processes, in order of time. A restore cuts claims off as a kill does, but
+    /// the process went on issuing, so the slots before it are left out.
+    fn claims_of(&self, is_wanted: impl Fn(&Owner) -> bool) -> BTreeMap<Owner, Vec<Claim>> {
+        let mut found: BTreeMap<Owner, Vec<Claim>> = BTreeMap::new();
+        for (slot, claims) in &self.claims {
+            if self.event.as_ref().is_none_or(|event| event.may_lack_claims(*slot)) {
+                continue;
+            }
+            for (place, owned) in claims.owned().filter(|(_, owned)| is_wanted(&owned.owner)) {
+                let records = place.from..owned.to;
+                let claim = Claim { at: owned.at_ms, file: place.file, records, held: owned.held };
+                found.entry(owned.owner).or_default().push(claim);
+            }
+        }
+        found.values_mut().for_each(|claims| claims.sort_by_key(|claim| claim.at));
+        found
+    }
+
+    fn tail(&mut self, last_chunk: ChunkName, claims: &[Claim]) -> Option<Tail> {
+        let owner = last_chunk.issuer;
+        let alive_at = claims.last()?.at;
+        // A process that only this machine cannot reach goes on claiming.
+        let is_silent = alive_at.0.saturating_add(LOST_MS_MAX) <= self.opened_at.0;
+        let is_replaced = self.keys.keys().any(|other| other.node == owner.node && *other > owner);
+        let has_ended = is_silent || is_replaced;
+        let is_revoked = self.key_list.as_ref()?.nodes.contains(&owner.node);
+        if !has_ended || is_revoked || self.missing.contains(&owner) {
+            return None;
+        }
+        let quota_per_s = self.event.as_ref()?.steering.rules.at(alive_at).quota_of(owner.node);
+        Tail::of(claims, &self.trusted_entries(last_chunk), quota_per_s)
+    }
+
+    /// Classifies a row that is in no journal as explained, unjournalled or never issued.
+    pub fn explain(&mut self, row: &Row, tails: &BTreeMap<Owner, Tail>, auditor: &mut Auditor<'_>) {
         let Some(owner) = self.owner(row) else {
             return auditor.difference(row, Difference::NotIssued);
         };
         auditor.report.unjournalled.add(row.amount.get());
         let at = row.issued_ms;
+        if tails.get(&owner).is_some_and(|tail| tail.has(row.file, row.index, at)) {
+            return auditor.report.explained.add(process_name(&owner), row);
+        }
         let (first, last) = self.unjournalled.entry(owner).or_insert((at, at));
         *first = (*first).min(at);
         *last = (*last).max(at);
@@ -254,8 +316,7 @@ impl<'a> Journals<'a> {
                 self.missing.insert(*owner);
             }
         }
-        let name = |Owner { node, boot_epoch }: &Owner| format!("{node} (start {boot_epoch})");
-        auditor.report.missing_journals = self.missing.iter().map(name).collect();
+        auditor.report.missing_journals = self.missing.iter().map(process_name).collect();
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: `mismatches` counts every finding, although at most `FINDINGS_MAX` are listed. The totals are
 //! the sums of the batch lines.
 
+mod explained;
 mod kind;
 mod payouts;
 
@@ -14,6 +15,7 @@ use ticket::id::{BatchId, BuildId, PacketId, UserId};
 use ticket::sign::{BadSignature, Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
+pub use self::explained::{Explained, ExplainedPacket};
 pub use self::kind::FindingKind;
 pub use self::payouts::{Discrepancy, PayoutFigures, PayoutFinding, RowFault, StatementFile};
 use super::plan::{Difference, Tally};
@@ -183,7 +185,7 @@ impl Outstanding {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Every row was compared with every source, and all agree.
+    /// Every row was compared with every source, and all agree. Only explained packets are in no journal.
     Clean,
     /// Nothing differs, but openings were in progress or journals have gaps.
     #[default]
@@ -215,6 +217,9 @@ pub struct Report {
     /// Packets that are in no journal. Either their process was killed within a second of issuing them, or a
     /// thief has its key.
     pub unjournalled: Tally,
+    /// Those of them that fit the last seconds of a killed process. They are no finding.
+    #[serde(skip_serializing_if = "Explained::is_empty")]
+    pub explained: Explained,
     /// Pending packets that plan and journals do not confirm, and credited packets that are in no journal.
     /// Crediting and releasing decide such a packet only if it is listed here, so that treasurers have seen it.
     #[serde(skip)]
@@ -244,8 +249,16 @@ impl Report {
         }
     }
 
+    /// Returns the packets in no journal that no killed process explains.
+    pub fn unexplained(&self) -> Tally {
+        Tally {
+            count: self.unjournalled.count.saturating_sub(self.explained.total.count),
+            fen: self.unjournalled.fen.saturating_sub(self.explained.total.fen),
+        }
+    }
+
     pub(crate) fn judge(&self) -> Verdict {
-        let has_all = self.complete && self.missing_journals.is_empty() && self.unjournalled.count == 0;
+        let has_all = self.complete && self.missing_journals.is_empty() && self.unexplained().count == 0;
         match self.totals.mismatches {
             0 if has_all => Verdict::Clean,
             0 => Verdict::Incomplete,

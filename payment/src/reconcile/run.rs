@@ -8,7 +8,7 @@
 //! Invariant: everything stored under the build's tag is fed in exactly once. Unreadable data is a finding,
 //! and is never skipped silently. Nothing is written to the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kvsvr::api::{Kv, KvError};
 use queue::api::Stats;
@@ -26,6 +26,7 @@ use super::report::{Finding, Outstanding, Report};
 use super::scan::{self, Rows};
 use super::slices::Slices;
 use super::spill::{Folder, Sorted, Sorter, SpillError};
+use super::tail::Tail;
 use super::{ReconcileError, Sources, Stage, forestalled};
 use crate::bulk::{Walk, each};
 use crate::deletion::{self, Deletion};
@@ -108,7 +109,7 @@ async fn compare(
         blocked,
         holders: Sorter::new(sources),
     };
-    let holders = comparison.run(sources, &plan).await?;
+    let holders = comparison.run(sources, &plan, running).await?;
     limits(sources, &mut auditor, holders.finish()?).await?;
     journals.finish(&mut auditor, running);
     settled.finish(&mut auditor, &before.partitions, &after.partitions);
@@ -186,7 +187,12 @@ struct Comparison<'a, 'b> {
 
 impl Comparison<'_, '_> {
     /// Compares all slices, and returns the holders of their packets.
-    async fn run(mut self, sources: &Sources, plan: &PlanFiles) -> Result<Sorter, SpillError> {
+    async fn run(
+        mut self,
+        sources: &Sources,
+        plan: &PlanFiles,
+        running: &BTreeSet<Owner>,
+    ) -> Result<Sorter, SpillError> {
         while let Some((order, row)) = self.rows.next_odd()? {
             match row {
                 Ok(row) => self.settled.foreign_row(self.auditor, &row, order.0),
@@ -197,18 +203,19 @@ impl Comparison<'_, '_> {
             }
         }
         let mut slices = Slices::new(sources, plan, self.journals).await?;
+        let tails = self.journals.tails(|last| !running.contains(&last.issuer));
         let planned = plan.manifest.planned().values().map(|packets| packets.count).sum();
         let mut compared = 0;
         for number in 0..plan.slice_count() {
             let slice = slices.load(number).await?;
             compared += slice.batches.values().map(|batch| batch.count).sum::<u64>();
-            self.slice(slice)?;
+            self.slice(slice, &tails)?;
             sources.progress.tell(Stage::Comparing, compared, Some(planned));
         }
         Ok(self.holders)
     }
 
-    fn slice(&mut self, mut slice: PlanSlice) -> Result<(), SpillError> {
+    fn slice(&mut self, mut slice: PlanSlice, tails: &BTreeMap<Owner, Tail>) -> Result<(), SpillError> {
         self.auditor.slice(&slice);
         for owner in forestalled::owners(&mut self.blocked, &slice)? {
             self.auditor.list_at_packet(Section::Forestalled, owner.packet);
@@ -227,7 +234,7 @@ impl Comparison<'_, '_> {
             slice.open(&row);
             if is_unjournalled {
                 self.auditor.list_at(Section::Rows, order.after_page().0);
-                self.journals.explain(&row, self.auditor);
+                self.journals.explain(&row, tails, self.auditor);
             }
         }
         self.auditor.report.skipped.merge(self.journals.skipped(&slice));

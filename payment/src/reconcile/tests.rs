@@ -1,6 +1,7 @@
 //! Reconcile finds what is wrong, and crediting is exact wherever it is interrupted.
 
 mod amended;
+mod explained;
 mod journals;
 mod one_pass;
 

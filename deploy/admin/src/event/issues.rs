@@ -20,6 +20,7 @@ use ticket::journal::{ChunkName, open_chunk};
 use ticket::sign::VerifyingKey;
 use world::NodeId;
 
+use crate::api::NodeReport;
 use crate::config::Node;
 use crate::connection::{CALL_WITHIN, Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, Result};
@@ -27,6 +28,14 @@ use crate::http::{HttpClient, admin_bytes};
 
 /// Chunks that are fetched at once, and held in memory. Each has at most a megabyte.
 const CHUNKS_PER_ROUND: usize = 32;
+
+/// Asks all nodes which processes run, and so still write their journals.
+pub(crate) async fn running_processes(connected: &Connected) -> BTreeSet<Owner> {
+    let process = |(node, report): (NodeId, Result<NodeReport>)| {
+        Some(Owner { node, boot_epoch: report.ok()?.boot_epoch? })
+    };
+    connected.reports(&connected.cluster.nodes).await.into_iter().filter_map(process).collect()
+}
 
 /// A chunk, and the nodes that have listed it and were not asked for it yet.
 struct Wanted<'a> {

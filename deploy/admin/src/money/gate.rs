@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use payment::reconcile::follow::explained_max;
 use payment::reconcile::{FindingKind, Report, Tally};
-use ticket::money::yuan;
+use ticket::money::{Fen, yuan};
 use world::text::grouped;
 
 use crate::error::{ErrorKind, OpError};
@@ -40,8 +41,10 @@ pub enum Gap {
     )]
     MissingJournals(Vec<String>),
     #[error(
-        "not complete: {} packets of {} yuan are in no journal (a node that is killed loses the last second of \
-         its journal); if a node was killed and no disk was stolen, add `--accept unjournalled --reason WHY`",
+        "not complete: {} packets of {} yuan are in no journal, and no killed node explains them\n\
+         If a node has just been killed, repeat the command in a few seconds. If it is down, start it.\n\
+         If its key may be stolen, run `hongbao key revoke NODE` first.\n\
+         Once the cause is known, add `--accept unjournalled --reason WHY`.",
         grouped(.0.count),
         yuan(.0.fen)
     )]
@@ -58,7 +61,8 @@ impl Gap {
         if !report.missing_journals.is_empty() {
             return Some(Gap::MissingJournals(report.missing_journals.clone()));
         }
-        (report.unjournalled.count > 0).then_some(Gap::Unjournalled(report.unjournalled))
+        let unexplained = report.unexplained();
+        (unexplained.count > 0).then_some(Gap::Unjournalled(unexplained))
     }
 
     /// Returns the narrowest kind that accepts this gap.
@@ -97,7 +101,7 @@ pub fn check(report: &Report, accepted: &[FindingKind]) -> Result<(), Objection>
 /// Returns the kinds of a report's mismatches and gaps.
 pub fn kinds_found(report: &Report) -> Vec<FindingKind> {
     let mut kinds: Vec<FindingKind> = report.mismatches.keys().copied().collect();
-    if report.unjournalled.count > 0 {
+    if report.unexplained().count > 0 {
         kinds.push(FindingKind::Unjournalled);
     }
     if Gap::of(report).is_some_and(|gap| gap.kind() == FindingKind::Incomplete) {
@@ -106,15 +110,30 @@ pub fn kinds_found(report: &Report) -> Vec<FindingKind> {
     kinds
 }
 
-/// Lists a report's findings for the second treasurer. The counts are included, so that an approval does not
-/// cover later findings.
+/// Lists a report's findings and explained packets for the second treasurer. The counts are included, so that
+/// an approval does not cover later findings.
 pub(super) fn findings_to_approve(report: &Report) -> Vec<String> {
     let with_count = |kind: FindingKind| match kind {
         FindingKind::Incomplete => kind.to_string(),
-        FindingKind::Unjournalled => format!("{kind} {}", report.unjournalled.count),
+        FindingKind::Unjournalled => format!("{kind} {}", report.unexplained().count),
         _ => format!("{kind} {}", report.mismatches[&kind]),
     };
-    kinds_found(report).into_iter().map(with_count).collect()
+    let mut findings: Vec<String> = kinds_found(report).into_iter().map(with_count).collect();
+    if !report.explained.is_empty() {
+        findings.push(explained_up_to(report.explained.total.fen));
+    }
+    findings
+}
+
+/// Lists what a follower with this ceiling goes on after, for the second treasurer.
+pub(super) fn findings_to_follow(accepted: &[FindingKind], ceiling: Fen) -> Vec<String> {
+    let mut findings: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+    findings.push(explained_up_to(explained_max(ceiling).get()));
+    findings
+}
+
+fn explained_up_to(fen: u64) -> String {
+    format!("up to {} yuan that killed nodes could not journal", yuan(fen))
 }
 
 fn list(mismatches: &BTreeMap<FindingKind, u64>) -> String {
@@ -167,7 +186,25 @@ mod tests {
     }
 
     #[test]
-    fn the_last_second_of_a_killed_node_is_accepted_by_either_kind() {
+    fn explained_packets_pass_and_the_approval_names_their_sum() {
+        let mut report = Report { unjournalled: LOST, ..clean() };
+        report.explained.total = LOST;
+        assert_eq!(check(&report, &[]), Ok(()));
+        assert_eq!(findings_to_approve(&report), ["up to 1.20 yuan that killed nodes could not journal"]);
+        report.unjournalled.merge(Tally { count: 2, fen: 7 });
+        assert_refused(&report, &[], ErrorKind::Unavailable, "2 packets of 0.07 yuan");
+    }
+
+    #[test]
+    fn a_followers_approval_names_the_largest_sum_without_a_journal() {
+        for (ceiling_yuan, largest) in [(100, "100.00"), (50_000, "2,000.00"), (1_000_000, "10,000.00")] {
+            let named = format!("up to {largest} yuan that killed nodes could not journal");
+            assert_eq!(findings_to_follow(&[Row], Fen::new(100 * ceiling_yuan)), ["row", named.as_str()]);
+        }
+    }
+
+    #[test]
+    fn unexplained_packets_are_accepted_by_either_kind() {
         let report = Report { unjournalled: LOST, ..clean() };
         assert_refused(&report, &[], ErrorKind::Unavailable, "3 packets of 1.20 yuan");
         assert_eq!(check(&report, &[Unjournalled]), Ok(()));

@@ -95,17 +95,9 @@ pub async fn reconcile_at_rest(money: &Money, connected: &Connected) -> Result<R
     money.reconcile(connected).await
 }
 
-/// Releases what the follower has left. The only finding that the demo accepts is the end of a journal whose
-/// node it has killed. A mismatch breaks an invariant.
-pub async fn release_rest(
-    treasury: &Treasury,
-    connected: &Connected,
-    report: &Report,
-    has_killed: bool,
-) -> Result<Released> {
-    let accept = if has_killed { vec![FindingKind::Unjournalled] } else { Vec::new() };
-    let options = ReleaseOptions { accept, ..ReleaseOptions::default() };
-    match treasury.release(connected, report, &options).await {
+/// Releases what the follower has left. The demo accepts no finding. A mismatch breaks an invariant.
+pub async fn release_rest(treasury: &Treasury, connected: &Connected, report: &Report) -> Result<Released> {
+    match treasury.release(connected, report, &ReleaseOptions::default()).await {
         Ok(outcome) => Ok(outcome.released),
         Err(error) if matches!(error.find_cause(), Some(Objection::Mismatches(_))) => {
             let mut message = error.message.clone();

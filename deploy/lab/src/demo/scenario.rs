@@ -305,12 +305,13 @@ async fn settle_up(
     let mismatches = before.totals.mismatches;
     demo.timeline
         .note(format!("reconciled: {credited} yuan credited, {pending} pending, {mismatches} mismatches"));
-    if before.unjournalled.count > 0 {
-        let lost = grouped(before.unjournalled.count);
-        demo.timeline
-            .note(format!("the killed node had not yet journalled {lost} packets; the demo accepts them"));
+    if !before.explained.is_empty() {
+        let lost = grouped(before.explained.total.count);
+        demo.timeline.note(format!(
+            "the killed node had not yet journalled {lost} packets; its last claims explain them"
+        ));
     }
-    let rest = payouts::release_rest(treasury, &demo.connected, &before, loss.is_some()).await?;
+    let rest = payouts::release_rest(treasury, &demo.connected, &before).await?;
     demo.timeline.note(format!("the last {} packets match the plan and are released", grouped(rest.packets)));
     let paid = payouts::await_payment(&*demo.kv, demo.event.build, &demo.wallet, &demo.timeline).await?;
     // Everybody has gone home, so nothing is left to be opened.

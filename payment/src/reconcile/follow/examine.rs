@@ -55,7 +55,7 @@ impl Follower {
                 Verdict::Differs(difference) => self.differs(&row, difference)?,
             }
         }
-        self.explain(&unjournalled, event.as_ref()).await?;
+        confirmed.extend(self.explain(&unjournalled, event.as_ref(), &keys).await?);
         self.release_within_ceiling(confirmed).await
     }
 
@@ -73,24 +73,39 @@ impl Follower {
         Ok(())
     }
 
-    /// Sets aside rows that no journal has. One that nobody had claimed is a finding.
-    async fn explain(&mut self, rows: &[Row], event: Option<&EventRecord>) -> Result<(), FollowError> {
+    /// Sets aside rows that no journal has, and returns those to release because their process was killed. A row
+    /// that nobody had claimed is a finding.
+    async fn explain(
+        &mut self,
+        rows: &[Row],
+        event: Option<&EventRecord>,
+        keys: &KeyList,
+    ) -> Result<Vec<Row>, FollowError> {
         if rows.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let files: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
         let claims = self.records.claims(&*self.sources.kv, files).await?;
         let vouched = self.in_purses(rows).await?;
+        let mut explained = Vec::new();
         for row in rows {
             if vouched.contains(&row.packet) {
                 self.known.set_aside(row, Aside::Vouched);
-            } else if claims.get(&row.file).and_then(|it| claimant(it, event, row)).is_some() {
-                self.known.set_aside(row, Aside::Unjournalled);
-            } else {
+                continue;
+            }
+            let Some(owner) = claims.get(&row.file).and_then(|it| claimant(it, event, row)) else {
                 self.differs(row, Difference::NotIssued)?;
+                continue;
+            };
+            self.known.set_aside(row, Aside::Unjournalled);
+            self.killed.note_waiting(row.packet, self.sources.clock.uptime());
+            let is_revoked = keys.nodes.contains(&row.node) || keys.check(row.key).is_err();
+            if !is_revoked && self.killed.explains(owner, row) {
+                explained.push(row.clone());
             }
         }
-        Ok(())
+        self.keep_approved(&mut explained);
+        Ok(explained)
     }
 
     /// Returns the packets that are in the purses of the credited rows' users.

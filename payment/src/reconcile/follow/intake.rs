@@ -50,6 +50,8 @@ impl Follower {
             if let Err(error) = chunk {
                 tracing::error!(%name, %error, "ignoring a journal chunk; its packets wait as unjournalled");
                 self.ignored_chunks += 1;
+            } else {
+                self.killed.note_chunk(name);
             }
         }
         Ok(())

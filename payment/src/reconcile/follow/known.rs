@@ -24,7 +24,7 @@ use crate::row::{Reason, Row, RowState};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Aside {
     Unjournalled,
-    /// No journal has it, but treasurers have accepted and released it.
+    /// No journal has it, but it is released: a kill explains it, or treasurers have accepted it.
     Vouched,
     Left,
 }
@@ -106,14 +106,21 @@ impl Known {
         }
     }
 
-    /// Records that a confirmed row is credited and in its purse.
+    /// Records that a confirmed or explained row is credited and in its purse.
     pub fn finish(&mut self, row: &Row) {
         self.forget(row.packet);
         let spot = Spot::of(row);
         if self.issued.remove(&spot).is_some() {
             self.done.insert(spot);
             self.confirmed.add(row.amount.get());
+        } else if !self.is_done(spot) {
+            // Its journal may still arrive, and must then be compared.
+            self.set_aside(row, Aside::Vouched);
         }
+    }
+
+    pub fn is_aside(&self, packet: PacketId, why: Aside) -> bool {
+        self.aside.get(&packet).is_some_and(|(reason, _)| *reason == why)
     }
 
     pub fn set_aside(&mut self, row: &Row, why: Aside) {

@@ -7,6 +7,7 @@ use ticket::control::EventRecord;
 use ticket::id::UserId;
 use ticket::money::Fen;
 
+use crate::payout::log::LogError;
 use crate::payout::release::{Obstacle, ReleaseError, Released};
 use crate::payout::store::StoreError;
 use crate::reconcile::ReconcileError;
@@ -24,6 +25,8 @@ pub struct Progress {
     pub released: Released,
     /// Opened packets that wait for a journal to name their user.
     pub unjournalled: Tally,
+    /// Packets in purses that no journal has: a killed process explains them, or treasurers accepted them.
+    pub without_journal: Tally,
     /// Opened packets that the follower does not decide: their key is revoked, or they are accepted findings.
     pub left: Tally,
     /// Issued packets without a confirmed row. Most are not opened yet.
@@ -82,6 +85,8 @@ pub enum FollowError {
     /// A key in the build directory cannot be read.
     #[error(transparent)]
     Build(ReconcileError),
+    #[error(transparent)]
+    Log(LogError),
     #[error("{}", .0.describe(|user| user.to_string()))]
     Found(Stop),
     #[error("the next packet would exceed the ceiling of {ceiling} yuan")]
@@ -124,6 +129,7 @@ impl From<ReleaseError> for FollowError {
     fn from(error: ReleaseError) -> FollowError {
         match error {
             ReleaseError::Store(error) => error.into(),
+            ReleaseError::Log(error) => FollowError::Log(error),
             ReleaseError::Ceiling { ceiling, .. } => FollowError::Ceiling { ceiling },
         }
     }

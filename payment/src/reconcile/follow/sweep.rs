@@ -19,6 +19,7 @@ pub(super) struct Sweep {
     contested: BTreeSet<Spot>,
     /// True if a record was first contested in this pass.
     must_repeat: bool,
+    has_passed: bool,
 }
 
 impl Sweep {
@@ -27,6 +28,17 @@ impl Sweep {
         self.cursor = Some((0, None));
         self.named = Marks::default();
         self.must_repeat = false;
+    }
+
+    /// Begins a pass, and forgets that earlier ones have ended.
+    pub fn begin_anew(&mut self) {
+        self.begin();
+        self.has_passed = false;
+    }
+
+    /// Returns true once a pass has ended.
+    pub fn has_passed(&self) -> bool {
+        self.has_passed
     }
 
     pub fn cursor(&self) -> Option<(u32, Option<Bytes>)> {
@@ -55,6 +67,8 @@ impl Sweep {
             self.cursor = Some((group + 1, None));
         } else if self.must_repeat {
             self.begin();
+        } else {
+            self.has_passed = true;
         }
     }
 }

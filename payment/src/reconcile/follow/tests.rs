@@ -2,6 +2,7 @@
 
 mod amended;
 mod findings;
+mod killed;
 
 use kvsvr::api::Kv;
 use kvsvr::testing::Injector;

@@ -33,6 +33,9 @@ pub(super) async fn run(
 ) -> Result<()> {
     let zone = &build.manifest.timezone;
     let limits = treasury.plan_follow(connected, options).await?;
+    if let Some(warning) = treasury.deadline_warning(&limits.terms).await? {
+        eprintln!("hongbao: warning: {warning}");
+    }
     let mut summary = json!({
         "build": build.manifest.build,
         "terms": terms_json(&limits.terms),
@@ -85,8 +88,9 @@ fn describe(limits: &ApprovedLimits, zone: &str) -> String {
 }
 
 fn progress_line(progress: &Progress) -> String {
-    let Progress { confirmed, unopened, unjournalled, left, unread_chunks, .. } = *progress;
+    let Progress { confirmed, unopened, unjournalled, without_journal, left, unread_chunks, .. } = *progress;
     let others = [
+        (without_journal.count, "more released without a journal"),
         (unopened, "won and not yet confirmed"),
         (unjournalled.count, "wait for a journal"),
         (left.count, "left for a full reconcile"),
@@ -98,7 +102,7 @@ fn progress_line(progress: &Progress) -> String {
 }
 
 fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
-    let Progress { credited, released, unjournalled, left, ignored_chunks, .. } = *progress;
+    let Progress { credited, released, unjournalled, without_journal, left, ignored_chunks, .. } = *progress;
     let mut lines = vec![format!(
         "this run credited {} pending packets, and released {}",
         grouped(credited.count),
@@ -114,10 +118,16 @@ fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
         ),
         _ => {}
     }
+    if without_journal.count > 0 {
+        lines.push(format!(
+            "{} are released without a journal; `hongbao reconcile run` lists those of killed nodes",
+            packets(without_journal.count, without_journal.fen)
+        ));
+    }
     if unjournalled.count > 0 {
         lines.push(format!(
-            "{} wait, because no journal has them; if a node was killed, release them after the event with \
-             `hongbao reconcile run --release --accept unjournalled --reason WHY`",
+            "{} wait, because no journal has them; after the event, `hongbao reconcile run --release` \
+             releases those that a killed node explains, and reports the others",
             packets(unjournalled.count, unjournalled.fen)
         ));
     }
@@ -169,6 +179,6 @@ mod tests {
     fn the_summary_says_what_still_waits_and_how_to_release_it() {
         let summary = summary_lines(&waiting(), Some(&Ending::EventOver)).join("\n");
         assert!(summary.contains("3 packets of 1.50 yuan wait"), "{summary}");
-        assert!(summary.contains("--release --accept unjournalled"), "{summary}");
+        assert!(summary.contains("`hongbao reconcile run --release` releases"), "{summary}");
     }
 }

@@ -28,8 +28,8 @@ use world::text::grouped;
 use super::payouts::{Payouts, packets};
 use super::provider_statement::{self, StatementArgs};
 use super::{follow, time};
-use crate::cli::amendments;
 use crate::cli::findings::describe;
+use crate::cli::{amendments, catch_up};
 
 #[derive(Debug, Subcommand)]
 pub enum ReconcileCommand {
@@ -61,8 +61,8 @@ pub struct RunArgs {
     /// the last ticket expires]
     #[arg(long, value_name = "TIME", requires = "follow")]
     until: Option<String>,
-    /// Time until which unpaid money stays its winner's. The first release fixes it for good [default: a
-    /// midnight in China, payout.deadline_days ahead]
+    /// Time until which unpaid money stays its winner's. The first release sets it [default: a midnight in
+    /// China, payout.deadline_days ahead and a day after the last ticket expires]
     #[arg(long, value_name = "TIME", requires = "paying")]
     deadline: Option<String>,
     /// Show what --release or --follow would ask to have approved, and change nothing
@@ -115,8 +115,12 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     let (connected, build) = args.place.open()?;
     let pays_out = connected.cluster.payout.is_some();
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
+    if (args.credit || args.release || args.follow) && !args.dry_run {
+        catch_up::if_behind(&connected, &build).await?;
+    }
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
+        catch_up::if_nothing_was_paid(&connected, &build).await;
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
         Box::pin(args.statement.compare(
             &money,
@@ -172,6 +176,9 @@ async fn check_and_release(
 ) -> Result<Reconciled> {
     // Before the report, which may take long.
     let terms = treasury.plan_release(connected, options).await?;
+    if let Some(warning) = treasury.deadline_warning(&terms).await? {
+        eprintln!("hongbao: warning: {warning}");
+    }
     let mut payouts = Payouts { terms: Some(terms), is_dry_run: dry_run, ..Payouts::default() };
     let mut report = treasury.money().reconcile(connected).await?;
     if dry_run {
@@ -286,6 +293,10 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone
                 "they were opened after the check, or their journal has not arrived yet: repeat the command";
             text.push_str(&format!("; {} are left: {why}", grouped(totals.pending)));
         }
+    }
+    for (process, lost) in &report.explained.processes {
+        let lost = packets(lost.count, lost.fen);
+        text.push_str(&format!("\nexplained: {process} ended before it could journal {lost}"));
     }
     if report.skipped.count > 0 {
         let count = grouped(report.skipped.count);
