@@ -29,7 +29,7 @@ async fn an_added_node_lacks_files_until_all_have_arrived_and_then_issues_other_
 
 #[tokio::test]
 async fn a_node_whose_permit_has_expired_issues_none_of_its_stock() {
-    let scene = Deployment::new(&[(0, &["a1"][..], 400)], SLOT_MS as i64 / 2);
+    let scene = Deployment::new(&[(0, &["a1"][..], 20_000)], SLOT_MS as i64 / 2);
     scene.activate(|_| {}).await;
     let node = scene.start("a1");
     let users = Users { unsealer: scene.unsealer(), held: Mutex::default(), next: AtomicU64::new(0) };

@@ -184,7 +184,8 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
     let version = admin::event::active(&connected).await?.0.steering.version;
     let request = AmendRequest { version, ..request };
     let mut outcome = amend::switch(&connected, &build, &request).await?;
-    outcome.changed |= is_reinstated;
+    // If the node that switched is slow, the answer comes from another, which finds nothing to do.
+    outcome.changed |= is_reinstated || !request.is_done(&event);
     outcome.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
     let is_in_force = outcome.report.event.as_ref().is_some_and(|event| event.manifest == build.digest);
     if is_in_force && !args.dry_run {

@@ -250,7 +250,8 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
     for call in documented {
         let call = call.replace(['{', '}'], "");
         scene.clock.advance(2 * KNOWN_FOR);
-        let is_private = call.ends_with("journals/c") || call.ends_with("snapshot");
+        let private = ["journals/c", "snapshot", "b/manifest", "b/backup", "b/files/n"];
+        let is_private = private.iter().any(|end| call.ends_with(end));
         let expected = if call.starts_with("GET") && !is_private { 200 } else { 403 };
         // Without certificates nothing tells nodes from people.
         if call.starts_with("PUT /v1/builds/b/journals")
