@@ -31,11 +31,23 @@ pub fn count(shared: &RunState, schedule: &Schedule) {
     let evidence = shared.evidence();
     let Evidence { voter_sets, payouts, queue, closing, issues, .. } = &*evidence;
     shared.count("groups-moved", moves(voter_sets));
+    shared.count("issued-on-slow-store", issues_on_slow_store(&evidence));
     shared.count("sent-with-wall-clock-past-deadline", seemingly_late_orders(payouts));
     shared.count("delayed-with-clock-ahead", delays_with_clock_ahead(&queue.history, schedule));
     if closing.is_some() && issues.is_empty() {
         shared.happened("nobody-won");
     }
+}
+
+/// Returns the number of packets that nodes issued while one of their writes was slow.
+fn issues_on_slow_store(evidence: &Evidence) -> u64 {
+    const SLOW_MS: u64 = 100;
+    let mut issues = 0;
+    for probe in evidence.conditions.probes.iter().filter(|it| it.asked_ms + SLOW_MS <= it.answered_ms) {
+        let own = evidence.issues.iter().filter(|issue| issue.node == probe.node);
+        issues += own.filter(|issue| (probe.asked_ms..probe.answered_ms).contains(&issue.at.at_ms)).count();
+    }
+    issues as u64
 }
 
 /// Returns the number of sets of voters that groups had after their first.

@@ -125,6 +125,8 @@ const PURE: &[&str] = &[
     "access/src/shake.rs",
     "access/src/pacing.rs",
     "access/src/claim.rs",
+    "access/src/claim/closing.rs",
+    "payment/src/reconcile/tail.rs",
     "access/src/lifecycle.rs",
     "access/src/ownership/views.rs",
     "access/src/ownership.rs",

@@ -144,6 +144,7 @@ impl Story {
                     }
                     reply.said.clone()
                 }
+                (Outcome::Refused(reason), _) if matches!(op.call.order, Order::Advised(_)) => reason.clone(),
                 (Outcome::Refused(reason), _) => format!("rejected: {reason}"),
                 _ => "outcome unknown".to_owned(),
             };

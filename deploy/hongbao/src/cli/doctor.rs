@@ -90,6 +90,14 @@ type Finding = (Verdict, String);
 struct Checks(Vec<Line>);
 
 impl Checks {
+    /// Formats the checks for people, who need the formats only where they differ.
+    fn into_table(mut self) -> String {
+        for line in self.0.iter_mut().filter(|line| line.check == "formats" && line.verdict == Verdict::Ok) {
+            line.detail = "all write the same formats".to_owned();
+        }
+        columns(&["check", "verdict", "detail"], &json!(self.0))
+    }
+
     /// Adds a line for each finding or, if there is none, one that says what is `sound`.
     fn add(&mut self, check: &'static str, sound: &str, found: impl IntoIterator<Item = Finding>) {
         let mut found: Vec<Finding> = found.into_iter().collect();
@@ -163,7 +171,7 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     let mut failed: Vec<&str> = failed.map(|line| line.check).collect();
     failed.dedup();
     let shown = json!({ "cluster": cluster.name, "ready": failed.is_empty(), "checks": checks.0 });
-    print(format, &shown, |shown| columns(&["check", "verdict", "detail"], &shown["checks"]))?;
+    print(format, &shown, |_| checks.into_table())?;
     ErrorKind::Unhealthy
         .unless(failed.is_empty(), || format!("not ready for an event: {}", failed.join(", ")))
 }
