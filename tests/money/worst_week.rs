@@ -100,17 +100,21 @@ impl Week {
         eventually("the slot is moved", || (self.move_slot(slot).code == 0).then_some(()));
     }
 
+    fn log_in(&self, user: &str) -> String {
+        self.lost.first().unwrap_or(&self.people.cluster).log_in(user)
+    }
+
     fn win(&mut self, user: &str) -> Opened {
         let cluster = &self.people.cluster;
         let node = NODES[self.told.len() % NODES.len()];
-        let opened = cluster.win_and_open(node, node, &cluster.log_in(user));
+        let opened = cluster.win_and_open(node, node, &self.log_in(user));
         *self.told.entry(user.to_owned()).or_default() += opened.fen;
         opened
     }
 
     fn reopen(&self, user: &str, opened: &Opened) {
         let cluster = &self.people.cluster;
-        assert_eq!(cluster.edge("b1").open(&cluster.log_in(user), &opened.ticket), *opened);
+        assert_eq!(cluster.edge("b1").open(&self.log_in(user), &opened.ticket), *opened);
     }
 
     fn release(&self, dir: &str) {
@@ -182,9 +186,10 @@ fn after_a_restore_from_before_the_amendment_each_wallet_is_right_to_the_fen() {
     let catch_up = "money catch-up --build HOME/amended --yes";
     week.agreed(catch_up).says(7, &["another copy", "--with"]);
     let account = week.agreed(&format!("{catch_up} --with HOME/elsewhere/amended -o json")).expect(0).json();
+    assert_eq!(account["amendments_applied"].as_array().map(Vec::len), Some(1));
     assert_eq!(account["paid_fen"], paid_fen);
     assert_eq!(account["lost"][0]["packet"], unreleased.packet);
-    assert_eq!(account["lost"][0]["user"], 3);
+    assert_eq!(account["lost"][0]["user_id"], "3");
     assert_eq!(account["lost"].as_array().map(Vec::len), Some(1));
     week.move_slot("first").says(7, &["cannot run again"]);
     week.ada(catch_up).says(0, &["released again: 0 packets", &unreleased.packet]);

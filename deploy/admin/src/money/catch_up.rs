@@ -197,7 +197,13 @@ impl Run<'_> {
                 }
             }
         }
-        let slots = account::slots_at_risk(self.event().await?.as_ref(), &self.restored);
+        let event = self.event().await?;
+        // An earlier run may have put them in force, and then stopped for an approval.
+        let lost_time = self.restored.saved_ms..=self.restored.restored_ms;
+        let amendments = event.iter().flat_map(|event| &event.steering.amendments);
+        account.amendments_applied =
+            amendments.filter(|it| lost_time.contains(&it.at_ms)).map(|it| it.id).collect();
+        let slots = account::slots_at_risk(event.as_ref(), &self.restored);
         account.add_lost(&mut evidence, &slots).await?;
         account.add_books(self.kv()).await
     }

@@ -85,7 +85,7 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
     let treasury = treasury(&connected, &build).await?;
     let account = catch_up(&connected, &treasury, &options).await?;
     let mut found = json!(account);
-    let ids = UserIds::of(&*treasury.money().sources().kv, &found).await?;
+    let ids = account.user_ids(&*treasury.money().sources().kv).await?;
     ids.add_to(&mut found);
     found["dry_run"] = json!(args.dry_run);
     print(format, &found, |_| match args.dry_run && account.restored.is_some() {
@@ -126,7 +126,7 @@ async fn run_first(connected: &Connected, treasury: &Treasury) -> Result<()> {
     eprintln!("hongbao: the cluster was restored, so `{command}` runs first");
     let account = catch_up(connected, treasury, &CatchUpOptions::default()).await;
     let account = account.map_err(|error| error.prefixed(format!("`{command}`")))?;
-    let ids = UserIds::of(&*treasury.money().sources().kv, &json!(account)).await?;
+    let ids = account.user_ids(&*treasury.money().sources().kv).await?;
     eprintln!("{}\n", show(&account, &ids, &build.manifest.timezone));
     Ok(())
 }

@@ -21,8 +21,10 @@ use ticket::money::{self, Fen};
 use ticket::user::Login;
 use world::UnixMs;
 
+use super::doubts::PLAIN_NUMBERS;
 use crate::error::Result;
 use crate::event::distribute::BuildDir;
+use crate::money::users::UserIds;
 
 /// A packet that was won before the restore, and that the books lack. Its user may or may not have opened it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -102,6 +104,16 @@ impl Account {
             format!("booked as paid: {} yuan", self.paid),
             format!("booked as lapsed: {} yuan", self.lapsed),
         ]
+    }
+
+    /// Looks up the ids of the users whose wins are lost. A name is known only from another of the user's packets.
+    pub async fn user_ids(&self, kv: &dyn Kv) -> Result<UserIds> {
+        let users = self.lost.iter().map(|win| win.user);
+        let (plain, others): (BTreeSet<UserId>, BTreeSet<UserId>) =
+            users.partition(|user| user.0 < PLAIN_NUMBERS);
+        let mut ids = payment::trace::logins(kv, &others).await?;
+        ids.extend(plain.into_iter().map(|user| (user, Login::Number(user))));
+        Ok(UserIds(ids))
     }
 
     pub(super) fn add_recovered(&mut self, recovered: Recovered, before: Sums, after: Sums) {

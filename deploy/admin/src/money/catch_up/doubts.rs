@@ -23,7 +23,7 @@ use crate::money::users::shown;
 use crate::text::rfc3339;
 
 /// Users' numbers below this are their ids. Only one name in 16 million gets such a number.
-const PLAIN_NUMBERS: u64 = 1 << 40;
+pub(super) const PLAIN_NUMBERS: u64 = 1 << 40;
 const USERS_NAMED_MAX: usize = 10;
 const FIND_DIRECTORY: &str = "Pass the newest directory as --build, and other treasurers' with --with.";
 
@@ -163,4 +163,45 @@ pub(super) fn check_explained(unexplained: &BTreeMap<Login, Fen>) -> Result<()> 
         first.join(", ")
     );
     Err(OpError::new(ErrorKind::Refused, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use ticket::id::BuildId;
+    use world::UnixMs;
+
+    use super::*;
+
+    #[test]
+    fn an_event_without_a_log_needs_a_statement_only_where_the_back_end_cannot_be_asked() {
+        let build = BuildId([7; 16]);
+        let restored = Restored {
+            format: 1,
+            build,
+            event: "gala".to_owned(),
+            saved_ms: UnixMs(100),
+            restored_ms: UnixMs(200),
+            took_opens: true,
+            caught_up_ms: None,
+            is_plan_in_doubt: false,
+        };
+        for (backend, has_nameless, needs_statement) in
+            [(Backend::Wallet, false, false), (Backend::Wallet, true, true), (Backend::File, false, true)]
+        {
+            let terms =
+                Terms { build, event: "gala".to_owned(), backend, deadline_ms: UnixMs(300), rider: None };
+            let survey = Survey { has_unbooked: true, has_nameless, ..Survey::default() };
+            assert_eq!(survey.check(&terms, &restored, false).is_err(), needs_statement, "{backend}");
+            survey.check(&terms, &restored, true).expect("the statement names the payees");
+        }
+    }
+
+    #[test]
+    fn a_back_end_is_not_trusted_beyond_its_memory() {
+        check_remembered(Backend::Wechat, DAY * 7).expect("remembered");
+        assert_eq!(
+            check_remembered(Backend::Wechat, DAY * 31).expect_err("forgotten").kind,
+            ErrorKind::Refused
+        );
+    }
 }

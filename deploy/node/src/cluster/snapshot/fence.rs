@@ -205,6 +205,29 @@ mod tests {
     }
 
     #[test]
+    fn past_events_are_held_too_and_a_second_restore_keeps_what_the_first_has_not_caught_up() {
+        let cluster = cluster();
+        let view = MemoryView::default();
+        let mut txn = Txn::new(&view);
+        let at = At { index: 1, term: 1, leader: cluster.nodes[0].id, now: UnixMs(1) };
+        let active = event(EventState::Open, None);
+        let past = EventRecord { build: ticket::id::BuildId([0xee; 16]), ..event(EventState::Ended, None) };
+        let events = [put(EVENT_KEY, &active), put(ticket::control::past_key(past.build), &past)];
+        unserved::write(&mut txn, at, &events).expect("written");
+        let held = |txn: &Txn<'_>, build| {
+            read::<Restored>(txn, &restored_key(build)).expect("readable").expect("held")
+        };
+
+        fence(&mut txn, &cluster, UnixMs(150), UnixMs(1_160)).expect("changed");
+        let caught_up = Restored { caught_up_ms: Some(UnixMs(1_200)), ..held(&txn, active.build) };
+        unserved::write(&mut txn, at, &[put(restored_key(active.build), &caught_up)]).expect("written");
+        fence(&mut txn, &cluster, UnixMs(2_000), UnixMs(3_000)).expect("changed");
+        assert!(held(&txn, active.build).is_behind());
+        assert_eq!(held(&txn, active.build).saved_ms, UnixMs(2_000));
+        assert_eq!(held(&txn, past.build).saved_ms, UnixMs(150));
+    }
+
+    #[test]
     fn a_restored_mandate_is_paused_and_has_no_grants() {
         let cluster = cluster();
         let view = MemoryView::default();
