@@ -85,6 +85,10 @@ impl Payees {
         let of = |field: Field| columns.header.columns(field).next().map_or(Ok(String::new()), at);
         let user = of(Field::Payee)?;
         let name = of(Field::Name)?;
+        if name.contains(char::is_control) {
+            return Err(place
+                .complaint(&[Field::Name], "the name has a line break or a control character; remove it"));
+        }
         let account = account(&of(Field::Account)?).map_err(|why| place.complaint(&[Field::Account], why))?;
         if user.is_empty() || name.is_empty() || account.is_empty() {
             return Ok(());
@@ -153,7 +157,8 @@ fn account(text: &str) -> Result<String, &'static str> {
     let account: String =
         text.trim_start_matches(['`', '\'']).chars().map(narrow).filter(|it| *it != ' ').collect();
     let is_plain = account.chars().all(|it| it.is_ascii_alphanumeric() || "-_.@+".contains(it));
-    let is_identifying = account.contains(|it: char| it.is_ascii_digit() || it == '@');
+    let is_identifying =
+        account.contains('@') || (account.contains(|it: char| it.is_ascii_digit()) && !account.contains('.'));
     if !(account.is_empty() || (is_plain && is_identifying)) {
         return Err("this is no whole account; write it in full, or leave it empty");
     }
@@ -188,6 +193,8 @@ mod tests {
         for (rows, words) in [
             ("7,甲,6.2E+18", "cell C3: a spreadsheet has rounded"),
             ("7,甲,62****01", "cell C3: this is no whole account"),
+            ("7,甲,6201.0", "cell C3: this is no whole account"),
+            ("7,甲\t乙,61", "cell B3: the name has"),
             ("7,甲,同上", "cell C3: this is no whole account"),
             ("7,甲,61\n7,甲,62", "cell A4: row 3 has other details"),
         ] {

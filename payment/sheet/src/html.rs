@@ -29,11 +29,7 @@ pub(crate) fn to_csv(page: &str) -> Result<String, ReadError> {
     loop {
         match reader.read_event().map_err(|_| refusal("its tags cannot be read"))? {
             Event::Start(tag) => table.start(&tag)?,
-            Event::End(tag) => {
-                if ["td", "th", "tr", "table"].contains(&tag.name().as_ref().to_lowercase().as_str()) {
-                    table.end_cell();
-                }
-            }
+            Event::End(tag) if ends_cell(tag.name().as_ref()) => table.end_cell(),
             Event::Text(text) => table.add(&text),
             Event::GeneralRef(entity) => table.add(&resolved(&entity)),
             Event::Eof => return Ok(table.csv),
@@ -83,6 +79,10 @@ impl Table {
             self.csv.push_str(&",".repeat(columns));
         }
     }
+}
+
+fn ends_cell(name: &str) -> bool {
+    ["td", "th", "tr", "table"].iter().any(|end| name.eq_ignore_ascii_case(end))
 }
 
 fn span(tag: &BytesStart<'_>, name: &str) -> usize {

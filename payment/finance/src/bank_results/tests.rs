@@ -39,7 +39,7 @@ fn one_result_is_read_alike_however_its_text_is_laid_out() {
         "order_id,amount_fen,amount_yuan,status,结果\n{A},120050,1200.5,,成功\n{B},7,,refused,失败\n\
          order_id,fen,status\n{C},100,-",
         "企业流水号|!代发金额(元)|!代发状态\n{A}|!1200.5|!S\n{B}|!0.07|!F\n{C}|!1|!",
-        "附言,金额,结果,时间\n`奖金{A},`1200.5,`代发成功,`20270206201500\n{B}/奖金,0.07,失败：户名不符\n{C},1",
+        "附言,金额,结果,时间\n`奖金{A},`1200.5,`代发成功,`20270206201500\nREF{B}/奖金,0.07,失败：户名不符\n{C},1",
         "<!DOCTYPE html><TABLE border=1><tr><td colspan=2>回单 & 明细<tr><th>单号<th>金额<th>状态\
          <tr><td><b>{A}</b></td><td>&yen;1,200.50</td><td>&#25104;功<br></td></tr>\n\
          <tr><td>{B}<td>.07<td>失败<tr><td>{C}<td>1<td>&nbsp;</TABLE>",

@@ -3,7 +3,7 @@
 //! Invariant: cells that contradict each other give a complaint, never a value.
 
 use jiff::tz::TimeZone;
-use payment::payout::id::{ORDER_ID_PREFIX, OrderId, SHORT_ID_LEN, SHORT_ID_PREFIX};
+use payment::payout::id::{ORDER_ID_LEN, ORDER_ID_PREFIX, OrderId, SHORT_ID_LEN, SHORT_ID_PREFIX};
 use payment::payout::purse::OrderState;
 use payment::reconcile::statement::Reference;
 use sheet::error::quoted;
@@ -47,7 +47,8 @@ fn tokens(text: &str) -> impl Iterator<Item = &str> {
 pub(super) fn orders_in(text: &str, build: BuildId) -> impl Iterator<Item = OrderId> {
     let long_enough = tokens(text).filter(|token| token.len() >= SHORT_ID_LEN);
     long_enough.filter_map(move |token| {
-        OrderId::from_short(token, build).or_else(|| token.to_ascii_lowercase().parse().ok())
+        let end = &token[token.len().saturating_sub(ORDER_ID_LEN)..];
+        OrderId::from_short(token, build).or_else(|| end.to_ascii_lowercase().parse().ok())
     })
 }
 
