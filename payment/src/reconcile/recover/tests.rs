@@ -92,7 +92,7 @@ impl Fixture {
 
     /// Does the same for wins that the lost cluster has released.
     async fn released(wins: &[(u64, usize)]) -> Fixture {
-        let fixture = Fixture::new(wins).await;
+        let fixture = Box::pin(Fixture::new(wins)).await;
         release(&fixture.lost, &fixture.releaser().keeping(fixture.log()), wins).await;
         fixture
     }
