@@ -6,7 +6,7 @@ use admin::text::rfc3339;
 use payment::payout::settings::DAY;
 use tests::payouts::{begin, succeed};
 use tests::wallet::SampleWallet;
-use tests::{DevCluster, eventually};
+use tests::{DevCluster, eventually, hongbao, path};
 use world::clock::SystemClock;
 use world::{Clock, UnixMs};
 
@@ -70,4 +70,24 @@ fn payers_send_nothing_to_a_new_address_until_it_is_declared_the_same_wallet() {
     succeed(&cluster, "payout readdress --build BUILD --yes", &build);
     eventually("the second is paid", || (wallet.balances().get("2") == Some(&second)).then_some(()));
     assert_eq!(wallet.balances()["1"], first);
+}
+
+#[test]
+fn plan_check_warns_of_an_event_that_outlasts_its_back_end() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    hongbao(&["plan", "init", path(dir.path())]).expect(0);
+    let budget = dir.path().join("budget.csv");
+    let script = dir.path().join("script.toml");
+    let text = std::fs::read_to_string(&script).expect("the template");
+    let (before, _) = text.split_once("T21:00").expect("a second slot");
+    let (_, day) = before.rsplit_once('"').expect("its day");
+    let later = rfc3339(SystemClock::new().now().plus(DAY * 70));
+    let (later_day, _) = later.split_once('T').expect("a date");
+    std::fs::write(&script, text.replace(&format!("{day}T21"), &format!("{later_day}T21"))).expect("written");
+    let warns = |backend: &str| {
+        let words =
+            ["plan", "check", "--budget", path(&budget), "--script", path(&script), "--backend", backend];
+        hongbao(&words).expect(0).out.contains("days of the first release")
+    };
+    assert_eq!(["wallet", "wechat"].map(warns), [false, true]);
 }

@@ -135,5 +135,22 @@ fn the_money_snapshot_restores_payouts_that_pay_nobody_twice() {
     cluster.json(ADMIN, "deploy push --build build");
     check_storage_nodes_hold_books(&cluster);
     check_order(&cluster, "paid_after_snapshot", "open");
+    cluster.json("eve", "switch set settling on --yes");
+    cluster.json(ADMIN, "dev wallet statement --out paid.csv");
+    cluster.with_two("money catch-up --build build --yes --statement paid.csv");
+    check_order(&cluster, "paid_after_snapshot", "paid");
+    finish(&cluster, told_in(&cluster.event));
+}
+
+#[test]
+#[ignore = "long: resumes the released cluster once more"]
+fn two_treasurers_move_the_deadline_and_the_rest_is_paid_under_the_new_terms() {
+    let cluster = OldCluster::start(Release::V0_2);
+    let extend = "payout extend --build build --deadline 2016-03-15T00:00:00Z --yes";
+    within(PATIENCE, "a second treasurer is asked", || {
+        cluster.run("ada", extend).err.contains("hongbao approve").then_some(())
+    });
+    assert_eq!(cluster.with_two(extend)["changed"], true);
+    assert_eq!(payouts(&cluster)["deadline"], "2016-03-15T00:00:00.000Z");
     finish(&cluster, told_in(&cluster.event));
 }
