@@ -16,6 +16,7 @@ mod agenda;
 mod allowance;
 mod attempt;
 mod book;
+mod daily_limit;
 mod decide;
 mod gate;
 mod inquire;

@@ -34,6 +34,12 @@ impl Postponement {
         Postponement::of(purse).map(|postponement| postponement.until).filter(|until| now < *until)
     }
 
+    /// Returns a purse's note for people, with the time of a postponement written by `time`.
+    pub fn shown_note(purse: &Purse, time: &dyn Fn(UnixMs) -> String) -> Option<Note> {
+        let Some(Postponement { until, reason }) = Postponement::of(purse) else { return purse.note.clone() };
+        Some(Note::new(NoteKind::Postponed, &format!("postponed until {}: {reason}", time(until))))
+    }
+
     pub fn to_note(&self) -> Note {
         let reason = excerpt(&self.reason, REASON_CHARS_MAX);
         Note::new(NoteKind::Postponed, &format!("{reason}{BEFORE_TIME}{})", self.until.0))

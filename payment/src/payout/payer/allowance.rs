@@ -5,14 +5,11 @@
 
 use std::time::Duration;
 
-use kvsvr::api::KvError;
+use kvsvr::api::{Kv, KvError};
 use ticket::money::Fen;
-use world::UnixMs;
+use world::NodeId;
 
 use super::lease::Seen;
-use super::shared::{PayerParts, Shared};
-use crate::payout::postponement::Postponement;
-use crate::payout::settings::{day_of, next_midnight};
 
 /// A payer reserves this fraction of the daily limit at once. If it is lost, so is that part of the day.
 const RESERVATIONS_PER_DAY: u64 = 200;
@@ -23,15 +20,7 @@ const ROOM_KNOWN_FOR: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Share {
     pub day: u64,
-    fen: u64,
-}
-
-/// The reason why an amount was not counted.
-#[derive(Debug)]
-pub(super) enum NoRoom {
-    Today(Postponement),
-    /// Orders under way may still leave room, or the store did not answer.
-    Yet,
+    pub fen: u64,
 }
 
 #[derive(Debug, Default)]
@@ -44,60 +33,45 @@ pub(super) struct Allowance {
     room: (u64, Duration),
 }
 
-/// Counts an amount against today's limit. Returns `None` if there is no limit.
-pub(super) async fn count(shared: &Shared, amount: Fen) -> Result<Option<Share>, NoRoom> {
-    let Some(limit) = shared.parts.limits.daily else { return Ok(None) };
-    let fen = amount.get();
-    let mut allowance = shared.allowance.lock().await;
-    let now = shared.parts.clock.now();
-    let day = day_of(now);
-    if allowance.day != day {
-        *allowance = Allowance { day, ..Allowance::default() };
-    }
-    let lacking = allowance.reserve(shared, fen, limit).await.map_err(|error| {
-        tracing::warn!(%error, "the payer cannot count an order against the daily limit; retrying");
-        NoRoom::Yet
-    })?;
-    if lacking > allowance.under_way {
-        return Err(NoRoom::Today(report_limit(shared, limit, now)));
-    }
-    if lacking > 0 {
-        return Err(NoRoom::Yet);
-    }
-    allowance.unused -= fen;
-    allowance.under_way += fen;
-    Ok(Some(Share { day, fen }))
-}
-
-fn report_limit(shared: &Shared, limit: Fen, now: UnixMs) -> Postponement {
-    let reason = format!("the daily limit of {limit} yuan is reached; payouts go on at midnight in China");
-    shared.state.lock().own_limit = Some((day_of(now), reason.clone()));
-    Postponement { until: next_midnight(now), reason }
-}
-
-/// Gives back a share that was not used.
-pub(super) async fn give_back(shared: &Shared, share: Option<Share>) {
-    if let Some(share) = share {
-        let mut allowance = shared.allowance.lock().await;
-        allowance.refund(share.day, share.fen);
-        allowance.spend(share);
-    }
-}
-
 impl Allowance {
+    /// Forgets what was reserved for another day than this.
+    pub fn turn_to(&mut self, day: u64) {
+        if self.day != day {
+            *self = Allowance { day, ..Allowance::default() };
+        }
+    }
+
+    /// Returns the fen that attempts under way may still give back.
+    pub fn under_way(&self) -> u64 {
+        self.under_way
+    }
+
+    /// Hands out fen that have been reserved.
+    pub fn take(&mut self, fen: u64) -> Share {
+        self.unused -= fen;
+        self.under_way += fen;
+        Share { day: self.day, fen }
+    }
+
     /// Reserves enough for `fen` if the day has room. Otherwise returns how much room it lacks.
-    async fn reserve(&mut self, shared: &Shared, fen: u64, limit: Fen) -> Result<u64, KvError> {
+    pub async fn reserve(
+        &mut self,
+        kv: &dyn Kv,
+        node: NodeId,
+        fen: u64,
+        limit: Fen,
+        uptime: Duration,
+    ) -> Result<u64, KvError> {
         let needed = fen.saturating_sub(self.unused);
         let (room, known_until) = self.room;
-        if needed == 0 || (needed > room && shared.uptime() < known_until) {
+        if needed == 0 || (needed > room && uptime < known_until) {
             return Ok(needed.saturating_sub(room));
         }
-        let kv = &*shared.parts.kv;
-        let mut seen = Seen::read(kv, shared.parts.node).await?;
+        let mut seen = Seen::read(kv, node).await?;
         let reserved = if seen.lease.day < self.day { 0 } else { seen.lease.reserved.get() };
         let room = limit.get().saturating_sub(reserved);
         if needed > room {
-            self.room = (room, shared.uptime() + ROOM_KNOWN_FOR);
+            self.room = (room, uptime + ROOM_KNOWN_FOR);
             return Ok(needed - room);
         }
         let more = (limit.get() / RESERVATIONS_PER_DAY).clamp(needed, room);
@@ -125,11 +99,16 @@ impl Allowance {
     }
 
     /// Returns refunded money to the lease, where other payers and this one's successor find it.
-    pub async fn return_surplus(&mut self, parts: &PayerParts) -> Result<(), KvError> {
-        if parts.limits.daily.is_none_or(|limit| self.unused <= limit.get() / RESERVATIONS_PER_DAY) {
+    pub async fn return_surplus(
+        &mut self,
+        kv: &dyn Kv,
+        node: NodeId,
+        limit: Option<Fen>,
+    ) -> Result<(), KvError> {
+        if limit.is_none_or(|limit| self.unused <= limit.get() / RESERVATIONS_PER_DAY) {
             return Ok(());
         }
-        let mut seen = Seen::read(&*parts.kv, parts.node).await?;
+        let mut seen = Seen::read(kv, node).await?;
         // Given up first, because a write whose outcome is unknown may have returned it.
         let surplus = std::mem::take(&mut self.unused);
         if seen.lease.day != self.day {
@@ -137,7 +116,7 @@ impl Allowance {
         }
         self.room = Default::default();
         seen.lease.reserved = Fen::new(seen.lease.reserved.get().saturating_sub(surplus));
-        if !seen.write(&*parts.kv).await? {
+        if !seen.write(kv).await? {
             self.unused = surplus;
         }
         Ok(())

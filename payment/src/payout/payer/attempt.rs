@@ -18,7 +18,8 @@ use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
 use super::agenda::{Lane, Memory};
-use super::allowance::{self, NoRoom, Share};
+use super::allowance::Share;
+use super::daily_limit::{self, NoRoom};
 use super::pace::Pace;
 use super::shared::{Shared, State, Trusted};
 use crate::payout::file::close::absence;
@@ -341,7 +342,7 @@ impl Attempt<'_> {
         if has_share || was_counted || self.job.is_held {
             return Ok(());
         }
-        self.job.share = match allowance::count(self.shared, self.job.transfer.amount).await {
+        self.job.share = match daily_limit::count(self.shared, self.job.transfer.amount).await {
             Ok(share) => share,
             Err(NoRoom::Today(postponement)) => return Err(Outcome::Postponed(postponement)),
             Err(NoRoom::Yet) => return Err(Outcome::Deferred),

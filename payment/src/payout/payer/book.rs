@@ -17,8 +17,8 @@ use tokio::sync::mpsc;
 use world::mutant::{Mutant, armed};
 
 use super::agenda::Lane;
-use super::allowance;
 use super::attempt::{Job, Outcome};
+use super::daily_limit;
 use super::gate::Blamed;
 use super::observe::{fails_alone, observe};
 use super::shared::Shared;
@@ -89,7 +89,7 @@ async fn settle_share(shared: &Shared, job: &mut Job, outcome: &Outcome) {
             shared.allowance.lock().await.spend(share);
             return;
         }
-        unused => allowance::give_back(shared, unused).await,
+        unused => daily_limit::give_back(shared, unused).await,
     }
     if matches!(outcome, Outcome::Answered(Answer::Refused(_)))
         && let Some((_, day)) = job.memory.counted_on.take_if(|(counted, _)| *counted == number)

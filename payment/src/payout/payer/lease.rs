@@ -66,6 +66,23 @@ impl Seen {
         let put = ControlOp::Put(Bytes::from_static(LEASE_KEY.as_bytes()), encode(&self.lease).into());
         Ok(kv.txn(vec![self.unchanged], vec![put]).await?.succeeded)
     }
+
+    /// Takes or renews the lease. Returns false if another payer holds it, or was faster.
+    pub async fn hold(
+        mut self,
+        kv: &dyn Kv,
+        node: NodeId,
+        now: UnixMs,
+        trouble: Option<String>,
+    ) -> Result<bool, KvError> {
+        // A lease from a clock that was far ahead would otherwise stop all payers.
+        let is_running = now < self.lease.until_ms && self.lease.until_ms <= now.plus(2 * LEASE_FOR);
+        if self.lease.node != node && is_running {
+            return Ok(false);
+        }
+        self.lease = Lease { node, until_ms: now.plus(LEASE_FOR), trouble, ..self.lease };
+        self.write(kv).await
+    }
 }
 
 /// Reads the lease; `None` if no payer has had work yet.
@@ -73,33 +90,4 @@ pub async fn read(kv: &dyn Kv) -> Result<Option<Lease>, KvError> {
     let pair = kv.get(LEASE_KEY.as_bytes()).await?;
     let lease = pair.map(|pair| decode(LEASE_KEY, &pair.value)).transpose();
     lease.map_err(|error| KvError::Unavailable(error.to_string()))
-}
-
-/// The result of asking for the lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    Own,
-    /// Another payer holds the lease, and reports no trouble.
-    OtherPays,
-    /// Another payer is halted and holds the lease, or was faster.
-    Missed,
-}
-
-impl Seen {
-    /// Takes or renews the lease, unless another payer holds it.
-    pub async fn hold(
-        mut self,
-        kv: &dyn Kv,
-        node: NodeId,
-        now: UnixMs,
-        trouble: Option<String>,
-    ) -> Result<Turn, KvError> {
-        // A lease from a clock that was far ahead would otherwise stop all payers.
-        let is_running = now < self.lease.until_ms && self.lease.until_ms <= now.plus(2 * LEASE_FOR);
-        if self.lease.node != node && is_running {
-            return Ok(if self.lease.trouble.is_none() { Turn::OtherPays } else { Turn::Missed });
-        }
-        self.lease = Lease { node, until_ms: now.plus(LEASE_FOR), trouble, ..self.lease };
-        Ok(if self.write(kv).await? { Turn::Own } else { Turn::Missed })
-    }
 }

@@ -14,9 +14,10 @@ use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
 use super::agenda::{Lane, Memory};
-use super::allowance::{self, NoRoom, Share};
+use super::allowance::Share;
 use super::attempt::{Job, is_undecided};
 use super::book::WITHDRAW_AGAIN;
+use super::daily_limit::{self, NoRoom};
 use super::decide::{Policy, Step, counted_elsewhere, next_step};
 use super::pick::{Picked, Picker};
 use super::shared::{Shared, Trusted};
@@ -149,11 +150,11 @@ impl Batch<'_> {
 
     async fn plan_order(&mut self, mut purse: Purse, memory: Memory, amount: Fen) {
         let now = self.shared.parts.clock.now();
-        match allowance::count(self.shared, amount).await {
+        match daily_limit::count(self.shared, amount).await {
             Err(NoRoom::Yet) => self.give_back(purse.id(), memory, Some(AGAIN_AFTER)),
             Err(NoRoom::Today(postponement)) => self.postpone(&purse, memory, &postponement),
             Ok(share) if !self.is_awaited(&purse, &memory) => {
-                allowance::give_back(self.shared, share).await;
+                daily_limit::give_back(self.shared, share).await;
                 self.postpone(
                     &purse,
                     memory,
@@ -310,7 +311,7 @@ impl Batch<'_> {
             match answer.ok().and_then(|bytes| store::decode(id, &bytes).ok()) {
                 Some(purse) if new.is_open_in(&purse) => self.add_job(purse, new.memory, new.share),
                 _ => {
-                    allowance::give_back(self.shared, new.share).await;
+                    daily_limit::give_back(self.shared, new.share).await;
                     self.give_back(id, new.memory, Some(AGAIN_AFTER));
                 }
             }

@@ -116,8 +116,6 @@ pub(super) struct State {
     pub fresh_until: Duration,
     /// Uptime until which this payer holds the lease.
     pub leased_until: Duration,
-    /// Uptime until which another payer is known to pay. This one cannot probe meanwhile, so its halt is stale.
-    pub relieved_until: Duration,
     /// Uptime until which the lease is kept without work, so that no other payer ignores a `Retry-After`.
     pub keeps_lease_until: Duration,
     /// Uptime until which the back end wants no calls.
@@ -198,7 +196,6 @@ impl Shared {
             builds: BTreeMap::new(),
             fresh_until: Duration::ZERO,
             leased_until: Duration::ZERO,
-            relieved_until: Duration::ZERO,
             keeps_lease_until: Duration::ZERO,
             quiet_until: Duration::ZERO,
             throttled: BTreeSet::new(),
@@ -256,7 +253,7 @@ impl Shared {
         let state = self.state.lock();
         let now = self.uptime();
         let today = day_of(self.parts.clock.now());
-        let halt = state.gate.trouble().filter(|_| state.relieved_until <= now);
+        let halt = state.gate.trouble();
         let mut troubles = Vec::from_iter(halt.map(str::to_owned));
         let limits = state.own_limit.iter().chain(&state.limit_of_back_end);
         troubles.extend(limits.filter(|(day, _)| *day == today).map(|(_, reason)| reason.clone()));

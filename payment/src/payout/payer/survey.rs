@@ -12,7 +12,7 @@ use ticket::id::BuildId;
 use world::UnixMs;
 
 use super::agenda::Lane;
-use super::lease::{LEASE_FOR, Seen, Turn};
+use super::lease::{LEASE_FOR, Seen};
 use super::shared::{Shared, State, Trusted};
 use crate::payout::file::close::requests_end;
 use crate::payout::id::{DUE, PurseId};
@@ -211,14 +211,16 @@ fn wants_lease(state: &State, tenure: &Tenure, now: Duration) -> bool {
 async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError> {
     let parts = &shared.parts;
     let mut only_writer = shared.allowance.lock().await;
-    only_writer.return_surplus(parts).await?;
+    only_writer.return_surplus(&*parts.kv, parts.node, parts.limits.daily).await?;
     let asked_at = shared.uptime();
     {
         let mut state = shared.state.lock();
         if state.builds.values().all(|build| build.trusted.is_none() || build.agenda.is_empty()) {
             state.gate.open();
         }
-        if !wants_lease(&state, tenure, asked_at) {
+        // Another payer's success ends these troubles, and the lease tells of it.
+        let is_troubled = state.gate.is_halted() || state.limit_of_back_end.is_some();
+        if !is_troubled && !wants_lease(&state, tenure, asked_at) {
             return Ok(());
         }
     }
@@ -229,21 +231,19 @@ async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError>
             tenure.took_ms = Some(date);
             state.took_order(date, asked_at);
         }
+        if !wants_lease(&state, tenure, asked_at) {
+            return Ok(());
+        }
         (state.gate.trouble().map(str::to_owned), state.took_ms)
     };
     seen.lease.took_ms = took_ms;
-    let turn = seen.hold(&*parts.kv, parts.node, parts.clock.now(), trouble).await?;
-    let mut state = shared.state.lock();
-    match turn {
-        Turn::Own => {
-            if asked_at >= state.leased_until {
-                tenure.since = asked_at;
-            }
-            tenure.took_ms = took_ms;
-            state.leased_until = asked_at + LEASE_FOR;
+    if seen.hold(&*parts.kv, parts.node, parts.clock.now(), trouble).await? {
+        let mut state = shared.state.lock();
+        if asked_at >= state.leased_until {
+            tenure.since = asked_at;
         }
-        Turn::OtherPays => state.relieved_until = asked_at + LEASE_FOR,
-        Turn::Missed => {}
+        tenure.took_ms = took_ms;
+        state.leased_until = asked_at + LEASE_FOR;
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 use admin::connection::Connected;
 use admin::money::support::{Support, UserPayouts};
 use payment::payout::mandate::Mandate;
+use payment::payout::postponement::Postponement;
 use payment::payout::purse::{Order, Purse};
 use payment::payout::settings::Settings;
 use payment::row::Row;
@@ -110,7 +111,7 @@ impl Released {
             "paid_fen": sums.paid,
             "lapsed_fen": sums.lapsed,
             "orders": (0..).zip(&purse.orders).map(order).collect::<Vec<_>>(),
-            "note": purse.note,
+            "note": Postponement::shown_note(purse, time),
         })
     }
 

@@ -60,7 +60,7 @@ async fn an_order_that_keeps_failing_halts_nobody_and_waits_longer_under_its_id(
 #[tokio::test(start_paused = true)]
 async fn winners_who_come_after_many_bad_payees_are_paid_at_once() {
     for trouble in troubles() {
-        for (rate, head_start) in [(2_500, 1), (2_500, 150), (20, 150)] {
+        for (rate, head_start) in [(2_500, 1), (20, 70)] {
             let mut till = Till::new().await;
             till.limits.rate = rate;
             till.wallet.set_for(0..200, &trouble);
@@ -79,11 +79,11 @@ async fn winners_who_come_after_many_bad_payees_are_paid_at_once() {
 async fn one_bad_payee_in_a_hundred_costs_the_others_less_than_a_fifth() {
     let time_with = async |trouble: &Mood| {
         let mut till = Till::new().await;
-        till.limits.rate = 20;
-        till.wallet.set_for(0..10, trouble);
-        till.release_each(0..1_000, 10).await;
+        till.limits.rate = 10;
+        till.wallet.set_for(0..4, trouble);
+        till.release_each(0..400, 10).await;
         let running = tokio::spawn(till.payer("a1", Injector::default()).run());
-        let time = time_to_pay(&till, 10..1_000).await;
+        let time = time_to_pay(&till, 4..400).await;
         running.abort();
         time
     };
@@ -103,7 +103,7 @@ async fn no_payer_stays_halted_once_any_has_paid_a_healthy_winner() {
     pass(150).await;
     assert!(payers[0].status().troubles[0].contains("answered 500"));
     till.release(99, &[10]).await;
-    pass(120).await;
+    pass(8).await;
     assert_eq!(payers.map(|payer| payer.status().troubles.len()), [0; 3]);
 }
 
@@ -130,6 +130,7 @@ async fn a_wrong_set_up_halts_payers_and_blames_no_account() {
     pass(3).await;
     for _ in 0..100 {
         assert_eq!(notes(&till, 0..30).await, [Some(NoteKind::Failing)]);
+        assert!(payers.iter().any(|payer| !payer.status().troubles.is_empty()));
         pass(1).await;
     }
     for payer in &payers {

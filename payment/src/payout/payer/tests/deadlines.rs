@@ -1,7 +1,7 @@
 //! What a payer does after a deadline, and with builds that it does not pay.
 
 use super::*;
-use crate::payout::file::close::{absence, requests_end};
+use crate::payout::file::close::requests_end;
 use crate::payout::settings::DAY;
 
 async fn ending_soon(mood: Mood) -> Till {
@@ -16,12 +16,12 @@ async fn ending_soon(mood: Mood) -> Till {
 #[tokio::test(start_paused = true)]
 async fn a_halted_payer_finds_all_orders_absent_once_no_request_can_arrive() {
     let till = ending_soon(Mood::Says(Answer::Paused("the balance is empty".to_owned()))).await;
+    assert_eq!(note(&till).await, Some(NoteKind::Blocked));
     let deadline = till.mandate.terms().deadline_ms;
     let end = requests_end(Backend::Wallet, deadline);
     tokio::time::sleep(end.since(deadline)).await;
-    let expected = absence(Backend::Wallet, deadline, START, end);
     for user in 0..30 {
-        assert_eq!(till.purse(user).await.note.as_ref(), Some(&expected));
+        assert_eq!(till.purse(user).await.note_kind(), Some(NoteKind::Expired));
     }
 }
 

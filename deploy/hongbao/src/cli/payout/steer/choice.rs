@@ -41,6 +41,14 @@ impl Choice {
         Ok((connected, report))
     }
 
+    /// Catches the named directory's build up, if a restore has left it behind.
+    pub async fn catch_up(&self) -> Result<()> {
+        let Some(dir) = &self.build else { return Ok(()) };
+        let build = BuildDir::load(Arc::new(RealDisk), dir)?;
+        let connected = self.target.connect()?;
+        crate::cli::catch_up::if_behind(&connected, &build).await
+    }
+
     fn selection(&self) -> Result<Selection> {
         let dir = self.build.as_ref().map(|dir| BuildDir::load(Arc::new(RealDisk), dir)).transpose()?;
         Ok(Selection { event: self.event.clone(), build: dir.map(|dir| dir.manifest.build) })

@@ -39,6 +39,9 @@ fn sentence(wanted: PayoutState, payouts: &BuildPayouts, is_done: bool) -> Strin
 
 pub(super) async fn run(switch: Switch, wanted: PayoutState, format: Format) -> Result<()> {
     let Switch { choice, reason, dry_run, yes } = switch;
+    if wanted == PayoutState::Running && !dry_run {
+        choice.catch_up().await?;
+    }
     let (connected, report) = choice.read_unfinished().await?;
     let sentences = |is_done| {
         let sentences = report.builds.iter().map(|payouts| sentence(wanted, payouts, is_done));

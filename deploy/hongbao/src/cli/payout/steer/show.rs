@@ -8,6 +8,7 @@ use admin::money::payout::rules::PurseRules;
 use admin::money::payout::selection::NOT_BEGUN;
 use clap::Args;
 use payment::payout::id::OrderId;
+use payment::payout::postponement::Postponement;
 use payment::payout::purse::{Credit, Order, Purse};
 use payment::payout::sums::Sums;
 use serde_json::{Value, json};
@@ -89,7 +90,7 @@ fn describe(purse: &Purse, rules: &PurseRules, time: &dyn Fn(UnixMs) -> String) 
         "event": terms.event,
         "build": terms.build,
         "status": rules.standing(purse).code(),
-        "note": purse.note,
+        "note": Postponement::shown_note(purse, time),
         "packets": purse.shares().into_iter().map(packet).collect::<Vec<_>>(),
         "orders": (0..).zip(&purse.orders).map(order).collect::<Vec<_>>(),
     });

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use admin::money::payout::rules::{PurseRules, StuckReason};
 use admin::money::payout::unpaid;
 use payment::payout::id::OrderId;
+use payment::payout::postponement::Postponement;
 use payment::payout::purse::{Note, NoteKind, Purse};
 use serde::Serialize;
 use serde_json::Value;
@@ -57,7 +58,7 @@ impl Stuck {
             unpaid_fen,
             reason,
             order: purse.next_number().checked_sub(1).map(|number| purse.id().order(number)),
-            note: note.map(explain),
+            note: Postponement::of(purse).map(|postponement| postponement.reason).or(note.map(explain)),
         });
     }
 
