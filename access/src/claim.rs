@@ -21,6 +21,8 @@
 //! Invariant: a record has one owner whatever this module decides, because the store decides every claim (see
 //! `ownership`). Clocks and these rules only determine which node goes first.
 
+mod closing;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ticket::claims::{FreeRange, SlotClaims};
@@ -32,6 +34,7 @@ use ticket::manifest::{FileEntry, Roster};
 use world::mutant::{Mutant, armed};
 use world::{Epoch, NodeId, UnixMs};
 
+pub use self::closing::keeps_stock;
 use crate::pacing::Pace;
 use crate::records::View;
 use crate::seat::Seats;
@@ -59,6 +62,9 @@ const QUICK_MS: u64 = 80;
 const DEMAND_ROUND_TRIPS: u64 = 6;
 /// A process's first claim is its stock divided by this. A node in a crash loop loses that much each time.
 const FIRST_CLAIM_DIVISOR: u64 = 8;
+/// Part of its stock below which a node claims again, and the same while it holds a reserve for the slot's end.
+const REFILL_PERCENT: u64 = 50;
+const CLOSING_REFILL_PERCENT: u64 = 75;
 
 #[derive(Clone, Debug)]
 pub struct HeldFile {
@@ -160,6 +166,7 @@ pub struct Situation<'a> {
     pub round_trips: RoundTrips,
     /// Packets that users will request within one lead at their current rate; 0 if nobody is asking.
     pub demand: u32,
+    pub quota_per_s: u32,
     /// Records on the shelf that are due and not issued.
     pub ready: u32,
     /// Records on the shelf that fall due later.
@@ -177,8 +184,10 @@ pub struct Decision {
 
 /// Decides what this node claims next: the largest of the ranges that are open to it.
 pub fn next(situation: &Situation<'_>) -> Decision {
-    let most = most(situation);
-    let enough = most <= 2 * u64::from(situation.ready);
+    let reserve = closing::reserve(situation);
+    let most = most(situation, reserve);
+    let refill_percent = if reserve > 0 { CLOSING_REFILL_PERCENT } else { REFILL_PERCENT };
+    let enough = most * refill_percent <= 100 * u64::from(situation.ready);
     let mut offers: Vec<Offer<'_>> = Vec::new();
     let mut claimable_at: Option<UnixMs> = None;
     for file in usable(situation) {
@@ -263,12 +272,12 @@ fn head_start_ms(file: &HeldFile, from: u32, lead_ms: u64) -> u64 {
     if has_turn { half_lead_ms + half_lead_ms * rank / (rank + 1) } else { half_lead_ms / 2 }
 }
 
-/// Returns how many due records the node should hold; 0 without demand.
+/// Returns how many due records the node should hold; 0 without demand or a `reserve`.
 ///
 /// The target is the demand during the stock time. A new process starts lower and doubles with each claim.
 /// Together with the records that fall due later, it never exceeds what all nodes release in that time, unless
 /// the node has to catch up.
-fn most(situation: &Situation<'_>) -> u64 {
+fn most(situation: &Situation<'_>, reserve: u64) -> u64 {
     if armed(Mutant::ClaimAllDue) {
         return u64::from(u32::MAX);
     }
@@ -283,7 +292,7 @@ fn most(situation: &Situation<'_>) -> u64 {
     let asked_ms = asked_ms * stock_ms.max(DEMAND_ROUND_TRIPS * round_trip_ms) / stock_ms;
     let demand = u64::from(situation.demand);
     let demand = (demand * asked_ms / situation.lead_ms).max(demand.min(1));
-    demand.min(grown).min(stock.saturating_sub(u64::from(situation.ahead)).max(1))
+    demand.max(reserve).min(grown).min(stock.saturating_sub(u64::from(situation.ahead)).max(1))
 }
 
 /// Returns how many records all nodes release in `span_ms`, on average over the slot.
@@ -301,17 +310,23 @@ fn stock_to_catch_up(situation: &Situation<'_>) -> u64 {
     if !round_trips.were_slow_since(pace.start) {
         return 0;
     }
-    let last_share = pace.share(pace.end);
-    let mut to_issue = 0;
-    for file in usable(situation) {
-        let released = last_share.of(file.sequence).saturating_sub(file.offset);
-        for free in situation.claims.free(file.entry.no) {
-            to_issue += u64::from(free.to.min(released).saturating_sub(free.place.from));
-        }
-    }
+    let to_issue = free_by(situation, pace.end);
     let left_ms = pace.end.0.saturating_sub(now.0).max(1);
     let needed = part_of(to_issue, STOCK_ROUND_TRIPS * round_trips.expected_ms(), left_ms);
     needed.min(release_in(situation, CATCH_UP_STOCK_MS_MAX))
+}
+
+/// Returns how many free records of this node's files are due at `at`.
+fn free_by(situation: &Situation<'_>, at: UnixMs) -> u64 {
+    let share = situation.pace.share(at);
+    let mut records = 0;
+    for file in usable(situation) {
+        let released = share.of(file.sequence).saturating_sub(file.offset);
+        for free in situation.claims.free(file.entry.no) {
+            records += u64::from(free.to.min(released).saturating_sub(free.place.from));
+        }
+    }
+    records
 }
 
 /// Returns the part of `records` that falls into `span_ms`, if they are spread evenly over `whole_ms`.

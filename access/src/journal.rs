@@ -16,7 +16,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ticket::claims::Owner;
@@ -42,6 +42,7 @@ pub struct Journal {
     issuer: Owner,
     key: SigningKey,
     lost: AtomicU64,
+    is_disk_full: AtomicBool,
     /// Number of the first chunk with entries.
     first: u32,
 }
@@ -62,7 +63,19 @@ impl Journal {
         let begun = begun.inspect_err(
             |error| tracing::warn!(%name, %error, "cannot write the first chunk of the issue journal"),
         );
-        Journal { build, issuer, key, lost: AtomicU64::new(0), first: u32::from(begun.is_ok()) }
+        Journal {
+            build,
+            issuer,
+            key,
+            lost: AtomicU64::new(0),
+            is_disk_full: AtomicBool::new(false),
+            first: u32::from(begun.is_ok()),
+        }
+    }
+
+    /// Returns true while entries wait for free space.
+    pub fn is_disk_full(&self) -> bool {
+        self.is_disk_full.load(Ordering::Relaxed)
     }
 
     /// Adds an entry to those of its user's shard, or counts it as lost if too many wait there.
@@ -99,7 +112,11 @@ pub async fn keep(
             let name = ChunkName { issuer: journal.issuer, number };
             let publish =
                 || publish_chunk(&*disk, &dir, name, &seal_chunk(journal.build, name, &chunk, &journal.key));
-            match off_the_scheduler(publish) {
+            let published = off_the_scheduler(publish);
+            journal
+                .is_disk_full
+                .store(published.as_ref().is_err_and(world::disk::is_full), Ordering::Relaxed);
+            match published {
                 Ok(()) => {
                     number += 1;
                     chunk.clear();

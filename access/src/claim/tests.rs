@@ -1,5 +1,7 @@
 //! Who claims what and when, and that whatever order nodes act in, a record has one owner.
 
+mod closing;
+
 use kvsvr::api::Kv;
 use kvsvr::testing::LocalKv;
 use proptest::prelude::*;
@@ -83,6 +85,7 @@ impl Scene {
             lead_ms: LEAD_MS,
             round_trips: self.round_trips,
             demand: self.demand,
+            quota_per_s: u32::MAX,
             ready: self.ready,
             ahead: self.ahead,
             claims_made: self.claims_made,
@@ -176,6 +179,8 @@ fn a_claim_is_no_larger_than_demand_a_lead_and_what_grows_from_a_small_beginning
     assert_eq!(size(&scene), 50, "with what falls due later it holds a lead's worth");
     scene.ahead = 0;
     scene.demand = 100;
+    // A first claim has no reserve.
+    scene.claims_made = 0;
     assert_eq!(size_at(&scene, 99_900), 10, "a tenth of a lead before the slot's end");
     scene.demand = 7;
     assert_eq!(size(&scene), 7);
@@ -267,6 +272,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claims_ms: &[u6
             lead_ms,
             round_trips,
             demand,
+            quota_per_s: u32::MAX,
             ready,
             ahead: held - ready,
             claims_made,

@@ -18,7 +18,7 @@ use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 
 use super::{Driver, Pending, Serving, SlotProgress};
-use crate::claim::{Decision, Situation, intent, lead_ms, next};
+use crate::claim::{Decision, Situation, intent, keeps_stock, lead_ms, next};
 use crate::claimer::{ClaimOutcome, claim};
 use crate::deployed::build_dir;
 use crate::shelf::ShelfRange;
@@ -113,13 +113,14 @@ impl Driver {
             lead_ms,
             round_trips: self.round_trips,
             demand,
+            quota_per_s: serving.snapshot.terms.quota_per_s,
             ready: self.state.shelf.iter().map(|range| range.ready(share)).sum(),
             ahead: self.state.shelf.iter().map(|range| range.ahead(share)).sum(),
             claims_made: self.progress.claims_made,
             now,
         };
         let decision = next(&situation);
-        if 0 < demand {
+        if demand > 0 || keeps_stock(&situation) {
             let claimable_in = decision.claimable_at.map_or(Duration::MAX, |at| at.since(now));
             let pause = Duration::from_millis(lead_ms / 4).min(self.config.poll);
             return (decision, if claimable_in.is_zero() { pause } else { pause.min(claimable_in) });
