@@ -18,6 +18,8 @@ type Effects = &'static [(&'static str, u64)];
 /// Arguments, and what they must show.
 type Run = (Vec<String>, Effects);
 
+const ON_SLOW_STORE: Effects = &[("issued-on-slow-store", 30)];
+
 /// Runs with files of `tests/faults`.
 const FAULTS: &[(&str, Effects)] = &[
     // A build that is replaced before the activation never issues.
@@ -111,15 +113,16 @@ const FAULTS: &[(&str, Effects)] = &[
         "run --scenario event --amend --schedule amended-on-new-disk.json",
         &[("amendments-undone", 1), ("disk-replaced", 1), ("amended-join", 1)],
     ),
-    // Claims grow with a slow store, so that slots still empty: with users in all zones, and in one.
-    // These three depend on their seeds: about one in twenty narrowly breaks I14 (docs/design/claims.md),
-    // and most leave more than 1 % of a slot. If one fails, fix the claims and keep the seed.
-    ("run --seed 6 --scenario event --i14 --schedule slow-store.json", &[("latency", 2)]),
+    // Packets go out on a slow store, also after a stall at a slot's end: with users in all zones, and in one.
+    // Users wait for their opens, so they may ask for less than a slot holds. I14 judges what they could take.
+    ("run --scenario event --i14 --schedule slow-store.json", ON_SLOW_STORE),
+    ("run --scenario event --with crowd-in-a --i14 --schedule slow-store.json", ON_SLOW_STORE),
+    ("run --scenario event --with crowd-in-b --i14 --schedule slow-store.json", ON_SLOW_STORE),
+    // Users wait for one node of their zone, and then empty its files while its neighbours have a backlog.
     (
-        "run --seed 50 --scenario event --with crowd-in-b --i14 --schedule slow-store.json",
-        &[("latency", 2), ("slots-given-out", 2)],
+        "run --scenario event --with crowd-in-b,long-faults --i14 --nodes-per-zone 3 --schedule uneven-crowd.json",
+        &[("disk-replaced", 1)],
     ),
-    ("run --seed 63 --scenario event --with crowd-in-b --i14 --schedule slow-store.json", &[("latency", 2)]),
 ];
 
 /// What drills must show.
@@ -137,6 +140,7 @@ const DRILLS: &[(&str, Effects)] = &[
     // Four fifths of what the processor can do in these ten seconds, onset included.
     ("surge.toml", &[("burst-shakes", 16_000), ("burst-opens", 10)]),
     ("zone-dead-before-start.toml", &[("slots-given-out", 2)]),
+    ("zone-lost-with-nodes-down.toml", &[("failover-advised", 1), ("restored-with-nodes-down", 1)]),
 ];
 
 fn run(words: &str, least: Effects) -> Run {

@@ -18,7 +18,8 @@
 //! lead is 1% of the slot, between 0.2 and 2 seconds.
 //!
 //! Two more rules apply to every calm node. At most 2% of a slot's packets and those that nodes may hold are
-//! left at its end, if at least three lost shakes could have taken the excess. And no packet is issued more
+//! left at its end, if at least three lost shakes could have taken the excess. A shake can take only
+//! from its node's files, and only what claims can supply (`i14_supply`). And no packet is issued more
 //! than a second outside its slot, whatever the node's wall clock shows.
 //!
 //! Each boot epoch may hold two leads' worth of packets without issuing them, or four round trips' worth if
@@ -36,6 +37,7 @@ use ticket::rules::Rules;
 use world::{NodeId, ZoneId};
 
 use super::i14_calm::{Calm, PROBE_WITHIN_MS};
+use super::i14_supply::{RoundTrips, Supply};
 use super::i14_visits::{Limits, Visit, entitled};
 use super::{Findings, Verdict};
 use crate::evidence::Evidence as Recording;
@@ -321,6 +323,25 @@ impl Slot {
         findings.violation(Some(first), what);
     }
 
+    /// Returns what a node's claims could supply as the slot ended.
+    fn supply(&self, evidence: &Evidence<'_>, seen: &Seen<'_>, node: NodeId) -> Supply {
+        let Window { slot, start_ms, end_ms } = self.running.window;
+        let conditions = &evidence.run.conditions;
+        let probes = conditions.probes.iter().filter(|probe| probe.node == node);
+        let boots_ms = conditions.boots(node).into_iter().map(|boot| boot.start);
+        let serves_from_ms = boots_ms.filter(|at_ms| *at_ms < end_ms).fold(start_ms, u64::max);
+        let shakes_ms = seen.visits.iter().filter(|visit| visit.node == node).map(|visit| visit.asked.at_ms);
+        let issued = self.held[&node].issued.iter().filter(|(_, by)| *by == node);
+        Supply {
+            round_trips: RoundTrips::of(probes, end_ms - WITHIN_MS..end_ms),
+            first_shake_ms: shakes_ms.filter(|at_ms| *at_ms >= serves_from_ms).min().unwrap_or(end_ms),
+            issued_ms: issued.map(|(at_ms, _)| *at_ms).collect(),
+            slot_packets: Stock::new(evidence, slot, |_| true).total(),
+            slot_ms: end_ms - start_ms,
+            lead_ms: self.lead_ms,
+        }
+    }
+
     /// Checks what is left when the slot ends, if users in calm zones could have taken it.
     fn judge_end(&self, evidence: &Evidence<'_>, nodes: &[NodeId], seen: &Seen<'_>, findings: &mut Findings) {
         let Running { window: Window { slot, end_ms, .. }, since_ms, until_ms } = self.running;
@@ -336,13 +357,26 @@ impl Slot {
                 && released_ms <= visit.asked.at_ms
                 && visit.answered.at_ms < end_ms
         };
-        let lost_at: Vec<NodeId> = seen.visits.iter().filter(lost).map(|visit| visit.node).collect();
-        let lost = lost_at.len() as u64;
-        // With several nodes a zone, a shake cannot take the packets of files that its node lacks.
-        let stock = Stock::new(evidence, slot, |file| file.holders.iter().any(|node| lost_at.contains(node)));
+        let lost: Vec<&Visit> = seen.visits.iter().filter(lost).collect();
+        let mut lost_at = BTreeMap::new();
+        for node in nodes {
+            let supply = self.supply(evidence, seen, *node);
+            let own = lost.iter().filter(|visit| visit.node == *node);
+            let avoidable = own.filter(|visit| !supply.may_be_dry(visit.answered.at_ms)).count() as u64;
+            // With several nodes a zone, a shake cannot take the packets of files that its node lacks.
+            let held = &self.held[node];
+            let in_reach = held.total().saturating_sub(held.issued_by(end_ms));
+            lost_at.insert(*node, avoidable.min(in_reach));
+        }
+        lost_at.retain(|_, shakes| *shakes > 0);
+        let all_lost = lost.len();
+        let lost: u64 = lost_at.values().sum();
+        let stock =
+            Stock::new(evidence, slot, |file| file.holders.iter().any(|node| lost_at.contains_key(node)));
         let total = stock.total();
         let left = total.saturating_sub(stock.issued_by(end_ms));
         let may_be_left = total / LEFT_ONE_IN + self.allowance(end_ms);
+        tracing::info!(target: "sim::oracle", slot, left, may_be_left, all_lost, lost, "the end of a slot");
         // The lost shakes could have taken the excess. A claim in flight explains one or two losses.
         if u64::from(LOST_MAX) <= lost && may_be_left < left && left <= may_be_left + lost {
             let what = format!(

@@ -218,6 +218,23 @@ fn packets_may_be_left_only_in_files_that_no_asked_node_holds() {
 }
 
 #[test]
+fn shakes_at_a_node_whose_files_are_empty_could_not_have_taken_the_packets_of_another() {
+    let play = Play {
+        length_ms: 10_000,
+        a1_every_ms: 250,
+        // The only holder of file 2 is seldom asked, and loses one shake.
+        gives: |name, at_ms| match (name, at_ms) {
+            ("a1", 19_500) => &[],
+            ("a1", _) => &[2],
+            _ => &[0, 1],
+        },
+        last_holders: &["a1"],
+        ..Play::default()
+    };
+    play.check_right();
+}
+
+#[test]
 fn what_each_boot_epoch_may_hold_is_no_violation() {
     let but_a_few: Gives = |_, at_ms| if at_ms < START_MS + 16_900 { &[0, 1, 2] } else { &[0, 1] };
     Play { gives: but_a_few, ..Play::default() }.check_right();
