@@ -67,7 +67,8 @@ fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
 
     let mut won = settled_winnings(cluster, &build, 1..2);
     people.types("eve", &release).says(5, &["eve has the role operator"]);
-    let refused = people.types("ada", &release).says(7, &["let ada", "through wallet by the deadline"]);
+    let refused =
+        people.types("ada", &release).says(7, &["let ada", "through wallet (http", ") by the deadline"]);
     assert_eq!(payouts(cluster), Value::Null, "to ask is not enough");
     people.approve("bob", &refused);
     people.types("ada", &release).expect(0);
