@@ -188,8 +188,9 @@ impl Check<'_> {
     /// Checks that the directory holds no unexpected files.
     fn names(&self) {
         let documents = ["manifest.json", "manifest.json.sig", "roster.json", "roster.json.sig"];
-        // Reconcile collects journals there, and activation notes that the build has begun.
-        let others = ["begun", "budget.csv", "files", "journals", "keys", "payout.json", "script.toml"];
+        // Commands record the course of the event there.
+        let records = ["begun", "journals", "payout.json", "payouts", "switches.json"];
+        let others = ["budget.csv", "files", "keys", "script.toml"].into_iter().chain(records);
         let lists = self.editions().map(|(amendment, _)| PathBuf::from(file_name("instant.bin", amendment)));
         let earlier = self.manifest.amendment().map(|_| PathBuf::from("earlier"));
         let keys = ["build.key", "proof.key", "seal.key", "sign.key", "sign.pub"];
