@@ -118,6 +118,8 @@ const FAULTS: &[(&str, Effects)] = &[
     ("run --scenario event --i14 --schedule slow-store.json", ON_SLOW_STORE),
     ("run --scenario event --with crowd-in-a --i14 --schedule slow-store.json", ON_SLOW_STORE),
     ("run --scenario event --with crowd-in-b --i14 --schedule slow-store.json", ON_SLOW_STORE),
+    // All users return 400 ms before a slot ends.
+    ("run --scenario event --with crowd-in-b --i14 --schedule late-crowd.json", ON_SLOW_STORE),
     // Users wait for one node of their zone, and then empty its files while its neighbours have a backlog.
     (
         "run --scenario event --with crowd-in-b,long-faults --i14 --nodes-per-zone 3 --schedule uneven-crowd.json",
