@@ -18,9 +18,9 @@
 //! lead is 1% of the slot, between 0.2 and 2 seconds.
 //!
 //! Two more rules apply to every calm node. At most 2% of a slot's packets and those that nodes may hold are
-//! left at its end, if at least three lost shakes could have taken the excess. A shake can take only
-//! from its node's files, and only what claims can supply (`i14_supply`). And no packet is issued more
-//! than a second outside its slot, whatever the node's wall clock shows.
+//! left at its end, if as many shakes lost as the excess, and three of them avoidably: their node's files had
+//! packets, and claims could supply them (`i14_supply`). And no packet is issued more than
+//! a second outside its slot, whatever the node's wall clock shows.
 //!
 //! Each boot epoch may hold two leads' worth of packets without issuing them, or four round trips' worth if
 //! its node's probe writes are slow. A larger stock for catching up excuses nothing, except what the boot
@@ -369,16 +369,16 @@ impl Slot {
             lost_at.insert(*node, avoidable.min(in_reach));
         }
         lost_at.retain(|_, shakes| *shakes > 0);
-        let all_lost = lost.len();
-        let lost: u64 = lost_at.values().sum();
+        let lost = lost.len() as u64;
+        let avoidable: u64 = lost_at.values().sum();
         let stock =
             Stock::new(evidence, slot, |file| file.holders.iter().any(|node| lost_at.contains_key(node)));
         let total = stock.total();
         let left = total.saturating_sub(stock.issued_by(end_ms));
         let may_be_left = total / LEFT_ONE_IN + self.allowance(end_ms);
-        tracing::info!(target: "sim::oracle", slot, left, may_be_left, all_lost, lost, "the end of a slot");
+        tracing::info!(target: "sim::oracle", slot, left, may_be_left, lost, avoidable, "the end of a slot");
         // The lost shakes could have taken the excess. A claim in flight explains one or two losses.
-        if u64::from(LOST_MAX) <= lost && may_be_left < left && left <= may_be_left + lost {
+        if u64::from(LOST_MAX) <= avoidable && may_be_left < left && left <= may_be_left + lost {
             let what = format!(
                 "slot {slot} ended at {end_ms} ms with {left} of {total} packets left (maximum {may_be_left}), though {lost} shakes at healthy nodes won nothing after the last release"
             );

@@ -1,5 +1,5 @@
-//! The shakes that a calm node must lose by the design of claims, although packets are free. Each may leave
-//! one packet behind when a slot ends. `docs/design/claims.md` derives both cases.
+//! The shakes that a calm node must lose by the design of claims, although packets are free. I14 does not
+//! blame them for what a slot leaves. `docs/design/claims.md` derives both cases.
 //!
 //! - The node is *starting*: its first claim in a slot is an eighth of a stock, and the fourth is a whole one.
 //! - The node is *saturated*: it claims again with three quarters of a stock left, and users have taken that
