@@ -28,7 +28,7 @@ use queue::limits::PAUSE_MS_MAX;
 use replica::engine::{View, Visit};
 use replica::state::PinnedState;
 use ticket::control::KEY_LIST_PREFIX;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use world::{GroupId, NodeId, UnixMs, rng};
@@ -106,6 +106,12 @@ async fn send_piece(piece: Bytes, pieces: &Pieces) -> Result<()> {
 
 async fn send_state(state: PinnedState, pieces: Pieces) -> Result<()> {
     let runtime = Handle::current();
+    if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
+        for piece in read_in_place(&state)? {
+            send_piece(piece, &pieces).await?;
+        }
+        return Ok(());
+    }
     let write = move || {
         let mut sent = Ok(());
         let mut sink = |piece: Bytes| {
@@ -119,6 +125,18 @@ async fn send_state(state: PinnedState, pieces: Pieces) -> Result<()> {
         written.context(ErrorKind::Other, "reading the state").and(sent)
     };
     tokio::task::spawn_blocking(write).await.context(ErrorKind::Other, "reading the state")?
+}
+
+/// Reads a whole state into memory. It is for the simulator, where another thread would make runs differ.
+fn read_in_place(state: &PinnedState) -> Result<Vec<Bytes>> {
+    let mut pieces = Vec::new();
+    let mut sink = |piece: Bytes| {
+        pieces.push(piece);
+        true
+    };
+    let written = snapshot::write(0, &mut sink, |visit: Visit<'_>| state.view().scan(&[], &[], false, visit));
+    written.context(ErrorKind::Other, "reading the state")?;
+    Ok(pieces)
 }
 
 async fn pin_together(admin: &AdminContext) -> Result<(Attempt, Vec<Pinned>)> {
