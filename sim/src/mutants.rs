@@ -5,12 +5,13 @@
 //!
 //! Invariant: a preset has amendments and moves only if it asks for them. The seed decides everything else.
 
+use world::ZoneId;
 use world::mutant::Mutant;
 
 use crate::knobs::payouts::Payouts;
 use crate::knobs::{Knobs, Scenario};
-use crate::schedule::Class;
 use crate::schedule::derive::Mix;
+use crate::schedule::{Class, Schedule};
 use crate::topology::Topology;
 use crate::week::steps::Step;
 
@@ -40,6 +41,21 @@ const EVENT: Option<Scenario> = Some(Scenario::Event);
 const QUEUE: Option<Scenario> = Some(Scenario::Queue);
 
 fn as_drawn(_: &mut Knobs) {}
+
+/// Sends all users to zone b, in the shortest slots that I14 judges.
+fn crowd_in_b(knobs: &mut Knobs) {
+    knobs.flow = None;
+    knobs.safety_ms = 0;
+    knobs.lengthen_slots();
+    knobs.crowd_at = ZoneId::from_index(1);
+}
+
+/// Returns the faults of a mutant that shows only if they end just before a slot does.
+pub(crate) fn schedule(mutant: Mutant) -> Option<Schedule> {
+    let late_crowd = include_str!("../tests/faults/late-crowd.json");
+    let parse = || serde_json::from_str(late_crowd).expect("a test plays this schedule");
+    matches!(mutant, Mutant::BacklogIgnored).then(parse)
+}
 
 fn pay_at_once(knobs: &mut Knobs) {
     knobs.payouts = Payouts::PLAIN;
@@ -132,10 +148,11 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
         M::ZoneNeedsEveryNode => {
             Preset::new(EVENT, &[(Class::NodesDown, 1)], |knobs| knobs.topology = Topology::uniform(2))
         }
-        M::BacklogIgnored => Preset::new(EVENT, &[], Knobs::lengthen_slots),
-        M::BadPayeeHalts => {
-            Preset::week(&[FailPayees, WinHalf, Release, Win, Release, Snapshot, Day, Win, Release])
-        }
+        M::BacklogIgnored => Preset::new(EVENT, &[], crowd_in_b),
+        // The failing orders are repeated while the snapshots are saved.
+        M::BadPayeeHalts => Preset::week(&[
+            FailPayees, FailPayees, WinHalf, Release, Snapshot, Snapshot, Snapshot, Win, Release,
+        ]),
         M::RejectedSendsCount => {
             Preset::week(&[Limits, BlockPayees, Win, Release, WinHalf, Release, Win, Release])
         }

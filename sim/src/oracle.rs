@@ -16,6 +16,7 @@ pub mod i10_survivors;
 pub mod i11_refused;
 pub mod i14_calm;
 pub mod i14_flow;
+mod i14_supply;
 pub mod i14_visits;
 pub mod i15_limits;
 pub mod i15_orders;

@@ -270,7 +270,8 @@ fn plan(seed: u64, knobs: &Knobs, options: &Options) -> Result<(Vec<Class>, Sche
         return Ok((Vec::new(), amended(Schedule::default())));
     }
     let drilled = options.drill.as_ref().map(|drill| &drill.schedule);
-    if let Some(written) = drilled.or(options.schedule.as_ref()) {
+    let of_preset = options.what.mutant.or(options.what.preset).and_then(mutants::schedule);
+    if let Some(written) = drilled.or(options.schedule.as_ref()).or(of_preset.as_ref()) {
         return match validate(written, &scene).first() {
             None => Ok((Vec::new(), written.clone())),
             Some(problem) => {

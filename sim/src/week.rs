@@ -38,7 +38,7 @@ use crate::run_state::RunState;
 use crate::stage;
 
 /// Coarser than in other scenarios, which look for races.
-const TICK: Duration = Duration::from_millis(4);
+const TICK: Duration = Duration::from_millis(2);
 /// The node that `add-node` adds.
 const SPARE_NODE: &str = "a2";
 
@@ -75,9 +75,9 @@ pub(crate) struct Week {
 fn knobs(seed: u64) -> Knobs {
     Knobs {
         partitions: 1,
-        raft: Raft { heartbeat_ms: 100, election_timeout_ms: 300 },
-        latency_ms: 0..=4,
-        syncs: SyncTimes { min_ms: 0, max_ms: 2, stall_one_in: 200, stall_ms: 50 },
+        raft: Raft { heartbeat_ms: 150, election_timeout_ms: 450 },
+        latency_ms: 0..=1,
+        syncs: SyncTimes { min_ms: 0, max_ms: 1, stall_one_in: 200, stall_ms: 50 },
         snapshot_every: 400,
         slots: 4,
         packets: [24; 3],

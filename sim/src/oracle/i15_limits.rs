@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use payment::payout::id::OrderId;
+use payment::payout::purse::OrderState;
 use payment::payout::settings::{Limits, day_of};
 use world::NodeId;
 
@@ -34,7 +35,7 @@ pub fn check(history: &PayoutHistory, limits: &Limits) -> Verdict {
         let own = history.sent.iter().filter(|sent| sent.node == *payer);
         rate(&format!("payer {payer}"), own, limits.rate, &mut findings);
     }
-    daily_limit(&history.sent, limits, &mut findings);
+    daily_limit(history, limits, &mut findings);
     findings.verdict(|_| {
         let requests = history.sent.len();
         format!("{requests} requests of {} payers kept the deadline and the limits", payers.len())
@@ -62,10 +63,14 @@ fn rate<'a>(who: &str, sent: impl Iterator<Item = &'a Sent>, rate: u32, findings
     }
 }
 
-fn daily_limit(sent: &[Sent], limits: &Limits, findings: &mut Findings) {
+/// Counts the orders that the bank has paid or may still pay. Rejected and refused ones use no limit.
+fn daily_limit(history: &PayoutHistory, limits: &Limits, findings: &mut Findings) {
+    let sent = &history.sent;
     let Some(limit) = limits.daily else { return };
     let days: BTreeSet<u64> = sent.iter().map(|sent| day_of(sent.clock)).collect();
-    let orders: BTreeMap<OrderId, u64> = sent.iter().map(|sent| (sent.id, sent.amount.get())).collect();
+    let mut orders: BTreeMap<OrderId, u64> = sent.iter().map(|sent| (sent.id, sent.amount.get())).collect();
+    let entries = &history.bank.entries;
+    orders.retain(|id, _| entries.get(id).is_some_and(|entry| entry.state(u64::MAX) != OrderState::Refused));
     let fen: u64 = orders.values().sum();
     if limit.get() * (days.len() as u64) < fen {
         findings
@@ -108,8 +113,8 @@ mod tests {
         for (limits, expected) in [
             (Limits { minimum: Fen::new(31), ..Limits::WALLET }, Some("outside the bank's limits")),
             (Limits { maximum: fen(29), ..Limits::WALLET }, Some("outside the bank's limits")),
-            (Limits { daily: fen(59), ..Limits::WALLET }, Some("the daily limit is 0.59 yuan")),
-            (Limits { daily: fen(60), maximum: fen(30), ..Limits::WALLET }, None),
+            (Limits { daily: fen(29), ..Limits::WALLET }, Some("the daily limit is 0.29 yuan")),
+            (Limits { daily: fen(30), maximum: fen(30), ..Limits::WALLET }, None),
         ] {
             expect_part(&check(&history(), &limits), expected);
         }

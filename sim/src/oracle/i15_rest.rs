@@ -54,11 +54,14 @@ pub fn check(rest: &Rest, limits: &Limits, is_over: bool) -> Verdict {
     findings.verdict(|_| describe(&total(rest.groups.iter().map(|group| group.sums))))
 }
 
-/// Returns true if an open order does not fit into what is left of the daily limit.
+/// Returns true if a purse's open or next order does not fit into what is left of the daily limit.
 pub fn is_limit_reached(rest: &Rest, limits: &Limits) -> bool {
     let Some(limit) = limits.daily else { return false };
-    let mut open = rest.purses().filter_map(Purse::open_order);
-    open.any(|(_, order)| limit.get() < rest.reserved.get() + order.amount.get())
+    rest.purses().any(|purse| {
+        let next = purse.sums().owed.min(limits.maximum.unwrap_or(limit)).min(limit);
+        let amount = purse.open_order().map_or(next, |(_, order)| order.amount);
+        amount >= limits.minimum && rest.reserved.get() + amount.get() > limit.get()
+    })
 }
 
 fn total(mut sums: impl Iterator<Item = Sums>) -> Sums {

@@ -77,6 +77,7 @@ struct Event {
     phase: Phase,
     /// True if treasurers chose a deadline before the event's end.
     has_short_deadline: bool,
+    has_lost_directory: bool,
     apps: Vec<users::App>,
     /// Answers of the bank that are not booked yet, the oldest first.
     answers: Vec<files::BankAnswer>,
@@ -356,6 +357,8 @@ impl Operator {
                 Ok(is_approved) => return is_approved,
                 Err(_) => true,
             },
+            // The request of a killed attempt may overtake the next attempt.
+            ErrorKind::Conflict => failure.message.to_lowercase().contains("another command"),
             _ => failure.is_transient(),
         };
         tokio::time::sleep(AGAIN_AFTER).await;

@@ -76,6 +76,7 @@ impl Operator {
             editions,
             phase: Phase::Open,
             has_short_deadline: false,
+            has_lost_directory: false,
             apps,
             answers: Vec::new(),
         });
@@ -156,8 +157,8 @@ impl Operator {
         let seed = Seed::from_number(self.chance.random());
         let dir = plan_amended(&self.disk, &base, &terms, progress, seed, &path)?;
         self.push(&dir).await?;
-        self.load_instant(&dir).await?;
         self.switch(&dir, false).await?;
+        self.load_instant(&dir).await?;
         self.events[number].editions.push((dir, terms));
         self.note_funding(number);
         Ok(Some(list(&said)))

@@ -39,7 +39,15 @@ pub struct BankAnswer {
 }
 
 fn entry(id: OrderId, state: OrderState, amount: Fen) -> Entry<OrderId> {
-    Entry { id, state, amount: Some(amount), payee: None, paid_ms: None, reason: String::new(), place: id }
+    Entry {
+        id,
+        state,
+        amount: Some(amount),
+        payee: None,
+        paid_ms: Some(now()),
+        reason: String::new(),
+        place: id,
+    }
 }
 
 struct ExportedLines<'a> {

@@ -5,19 +5,20 @@ use std::sync::Arc;
 
 use admin::error::{Context, ErrorKind, Result};
 use admin::event::amend;
-use admin::money::catch_up::{CatchUpOptions, catch_up};
+use admin::money::catch_up::{Account, CatchUpOptions, catch_up};
 use bytes::Bytes;
 use node::cluster::snapshot::{self, NewDisk};
 use node::process::storage::Storage;
 use ticket::user::Login;
 use tokio::sync::mpsc;
 use world::disk::Disk;
+use world::mutant::{Mutant, armed};
 
 use super::events::{backup, folder};
 use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
 use crate::env::time;
 use crate::host::node::DATA_DIR;
-use crate::week::outside::now;
+use crate::week::outside::{Trouble, now};
 
 #[derive(Clone)]
 pub struct Snapshot {
@@ -56,6 +57,10 @@ impl Operator {
             // Whatever was refunded or deleted since has to be finished again.
             let event = &mut self.events[number];
             event.phase = event.phase.min(Phase::Closed.max(*saved_phase));
+            if armed(Mutant::RestoreForgetsAmendments) {
+                // Such a cluster takes only the directory of the earlier plan.
+                event.editions.truncate(1);
+            }
             for told in self.seen(number).told.values_mut() {
                 told.may_be_lost |= told.last_ms > saved.begun_ms && !told.is_known_to_finance;
             }
@@ -97,14 +102,11 @@ impl Operator {
         if !self.is_behind {
             return Ok(None);
         }
-        let options = CatchUpOptions { reason: REASON.to_owned(), ..CatchUpOptions::default() };
         let saved_ms = self.snapshot.as_ref().expect("it was restored").begun_ms;
         let mut lost = 0;
         // The active event comes first, because nodes do not serve without its plan.
         for number in self.before(Phase::Deleted).into_iter().rev() {
-            let treasury = self.treasury(self.dir(number))?;
-            let account =
-                self.command(async |connected| catch_up(connected, &treasury, &options).await).await?;
+            let account = self.catch_up_event(number).await?;
             for win in &account.lost {
                 let packet = (Login::Number(win.user), win.packet);
                 self.seen(number).told.entry(packet).and_modify(|told| {
@@ -121,10 +123,30 @@ impl Operator {
         Ok(Some(format!("{lost} packets are listed as lost")))
     }
 
+    /// Runs `money catch-up`. Treasurers accept a loss only if the command asks for that, and they know why.
+    async fn catch_up_event(&self, number: usize) -> Result<Account> {
+        let treasury = self.treasury(self.dir(number))?;
+        let wallet_hides = self.outside().troubles.values().any(|trouble| *trouble == Trouble::HidesPayments);
+        let lacks_records = wallet_hides || self.events[number].has_lost_directory;
+        let mut options = CatchUpOptions { reason: REASON.to_owned(), ..CatchUpOptions::default() };
+        loop {
+            match self.command(async |connected| catch_up(connected, &treasury, &options).await).await {
+                Err(refusal)
+                    if lacks_records && !options.accept_loss && refusal.message.contains("--accept-loss") =>
+                {
+                    self.shared.state.happened("losses-accepted");
+                    options.accept_loss = true;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
     pub(super) async fn lose_build(&mut self, number: usize) -> Done {
         if self.events[number].phase >= Phase::Finished {
             return Ok(None);
         }
+        self.events[number].has_lost_directory = true;
         self.disk.remove_tree(&folder(number));
         let original = folder(number).join("build");
         self.disk.copy_tree(&backup(number), &self.disk, &original);
