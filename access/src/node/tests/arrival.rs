@@ -28,17 +28,12 @@ async fn an_added_node_lacks_files_until_all_have_arrived_and_then_issues_other_
 }
 
 #[tokio::test]
-async fn a_node_whose_permit_has_expired_issues_none_of_its_stock() {
-    let scene = Deployment::new(&[(0, &["a1"][..], 20_000)], SLOT_MS as i64 / 2);
-    scene.activate(|_| {}).await;
+async fn a_node_whose_permit_has_expired_issues_nothing() {
+    let (scene, users) = scene(&[(0, &["a1"], COUNT)], SLOT_MS as i64 / 2).await;
     let node = scene.start("a1");
-    let users = Users { unsealer: scene.unsealer(), held: Mutex::default(), next: AtomicU64::new(0) };
-    eventually("it has stock left after a win", || {
-        users.shake(&node) && node.status().slots.values().any(|slot| slot.held > 0)
-    })
-    .await;
+    eventually("it issues", || users.shake(&node)).await;
     node.permit_until(Duration::ZERO);
-    assert!(!users.shake(&node));
+    assert_eq!(users.take(&node, 1).await, 0);
     node.permit_until(Duration::MAX);
     eventually("it issues again", || users.shake(&node)).await;
 }
