@@ -317,7 +317,8 @@ fn check_refund(cluster: &DevCluster, build: &Path) {
 
 #[test]
 fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
-    let (cluster, build) = running(600);
+    // The test empties the stock by shaking, so even a busy machine must shake faster than the slot releases.
+    let (cluster, build) = running(2_400);
     let state = || cluster.json("slot list")["state"].as_str().expect("a state").to_owned();
     let early = cluster.user(1);
     let late = cluster.user(2);
