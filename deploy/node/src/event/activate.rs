@@ -41,11 +41,18 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     let revision = active.as_ref().map(|active| active.revision);
     let last = active.map(|active| active.record);
     if let Some(active) = last.as_ref().filter(|active| active.build == record.build) {
-        check_same(record, active)?;
-        let report = record::report(admin).await?;
-        return Ok(EventOutcome { report, changed: false, warnings: Vec::new() });
+        return already_active(admin, record, active).await;
     }
-    let change = succession::check(admin, last.as_ref(), request).await?;
+    let change = match succession::check(admin, last.as_ref(), request).await {
+        Ok(change) => change,
+        // An earlier try of this request may have succeeded since the active event was read.
+        Err(refusal) => match records::event(kv).await? {
+            Some(active) if active.record.build == record.build => {
+                return already_active(admin, record, &active.record).await;
+            }
+            _ => return Err(refusal),
+        },
+    };
     let before = last.map_or("none".to_owned(), |last| last.event);
     check_slots(record, now)?;
     check_not_past(request, now)?;
@@ -76,6 +83,17 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })
+}
+
+/// Answers a request for the build that is active.
+async fn already_active(
+    admin: &AdminContext,
+    wanted: &EventRecord,
+    active: &EventRecord,
+) -> Result<EventOutcome> {
+    check_same(wanted, active)?;
+    let report = record::report(admin).await?;
+    Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
 }
 
 pub fn first_rules() -> Rules {
