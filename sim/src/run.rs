@@ -105,7 +105,7 @@ pub struct Summary {
     pub replay: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<Story>>,
-    /// What each step of a week has done.
+    /// The result of each step of a week.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diary: Vec<String>,
 }

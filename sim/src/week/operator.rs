@@ -59,7 +59,7 @@ const STEP_WITHIN: Duration = Duration::from_secs(180);
 const AWAKE_AFTER: Duration = Duration::from_millis(300);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// What a step has done, in words; `None` if it found nothing to do.
+/// The result of a step, in words; `None` if it found nothing to do.
 type Done = Result<Option<String>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -57,7 +57,7 @@ const LOOKS_MAX: u32 = 75;
 pub struct CatchUpOptions {
     /// Further directories of the build, such as another treasurer's. Those beside it are found.
     pub with: Vec<PathBuf>,
-    /// What each user received, according to statements of the back end or the bank.
+    /// The sum that each user received, according to statements of the back end or the bank.
     pub statement: Option<StatedPayments>,
     /// True if treasurers vouch that the directory holds the plan that was last in force.
     pub newest: bool,

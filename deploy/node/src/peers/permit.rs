@@ -21,7 +21,7 @@ const RENEW_EVERY: Duration = Duration::from_millis(200);
 const PERMIT_FOR: Duration = Duration::from_secs(3);
 const STORE_SILENT_AFTER: Duration = Duration::from_secs(2);
 
-/// What a revoked node waits for.
+/// The reason that a revoked node gives for not serving.
 pub(crate) const REVOKED: &str = "an operator to stop it: its certificate is revoked, as after `hongbao node remove`. \
                                   If it was not removed, give it a new one with `hongbao tls issue`";
 

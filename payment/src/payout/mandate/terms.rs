@@ -41,7 +41,7 @@ pub struct Terms {
 pub struct Rider {
     /// Number of times that the terms were revised.
     pub revision: u32,
-    /// What the back end is told of the event: its name at a provider, and its id at a wallet.
+    /// The title that the back end gets: the event's name at a provider, and its id at a wallet.
     pub title: String,
     /// The merchant, or the addresses of the one wallet. Empty for the back end `file`.
     pub identities: Vec<String>,

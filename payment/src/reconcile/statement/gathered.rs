@@ -24,7 +24,7 @@ use crate::reconcile::report::{PayoutFigures, StatementFile};
 const CLOCKS_DIFFER_BY: Duration = Duration::from_secs(5);
 const ALWAYS: Period = Period { from: UnixMs(0), until: UnixMs(u64::MAX) };
 
-/// What each user has received, by the number of the order. It is 0 for an order that failed or came back.
+/// The amounts that each user has received, by the number of the order; 0 for an order that failed or came back.
 pub type StatedPayments = BTreeMap<Login, BTreeMap<u16, Fen>>;
 
 /// The orders that a file is about.

@@ -65,7 +65,7 @@ pub struct Account {
     pub plan_doubt: Option<String>,
     /// Slots that had run ahead of the snapshot's timetable.
     pub ended_slots: Vec<String>,
-    /// What this run has released again.
+    /// The packets that this run has released again.
     pub released: Released,
     #[serde(rename = "paid_fen")]
     pub paid: Fen,

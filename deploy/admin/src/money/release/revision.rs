@@ -41,7 +41,7 @@ pub struct RevisionPlan {
     pub after: Terms,
 }
 
-/// What has happened under the terms so far.
+/// The history of the payouts under the terms.
 #[derive(Clone, Copy, Debug, Default)]
 struct History {
     first_order: Option<UnixMs>,
