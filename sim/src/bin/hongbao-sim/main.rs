@@ -24,6 +24,10 @@ use sim::{Schedule, drill_files, time, trace};
 use world::NodeId;
 use world::mutant::Mutant;
 
+/// The nodes' allocator. glibc's takes a tenth of a seed's processor time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Interval between the watchdog's checks.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// CPU time within one step after which the watchdog aborts the run.
