@@ -73,6 +73,8 @@ impl Machine {
         cargo.args(["run", "--offline", "--verbose", "--color=never", "--target-dir"]);
         // The cargo that runs this test has set the variable, and an inner one would keep that value.
         cargo.arg(self.0.path().join("target")).current_dir(checkout).env_remove("HONGBAO_CHECKOUT");
+        // The configuration names a script that these checkouts lack.
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", "");
         let output = cargo.output().expect("cargo starts");
         let log = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{log}");
