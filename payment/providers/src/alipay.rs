@@ -108,17 +108,24 @@ impl Alipay {
 
     /// Returns the answer for a login that cannot be an id of the kind that the settings name.
     fn invalid_payee(&self, transfer: &Transfer) -> Option<Answer> {
-        let login = payee::id_of(transfer);
-        let is_number = login.bytes().all(|byte| byte.is_ascii_digit());
-        let (is_valid, kind) = match self.settings.payee {
-            Payee::UserId => {
-                (is_number && login.len() == USER_ID_LEN && login.starts_with(USER_ID_PREFIX), "user id")
-            }
-            Payee::OpenId => (payee::is_openid(&login), "openid"),
+        let is_valid = kind_of(transfer) == Some(self.settings.payee);
+        let kind = match self.settings.payee {
+            Payee::UserId => "user id",
+            Payee::OpenId => "openid",
         };
         let fix = "check payout.alipay.payee, or pay this user by file";
         (!is_valid).then(|| Answer::Blocked(format!("the login is not an Alipay {kind}: {fix}")))
     }
+}
+
+/// Returns the kind of Alipay id that a payee's login can be.
+fn kind_of(transfer: &Transfer) -> Option<Payee> {
+    let id = payee::id_of(transfer);
+    let is_number = id.bytes().all(|byte| byte.is_ascii_digit());
+    if is_number && id.len() == USER_ID_LEN && id.starts_with(USER_ID_PREFIX) {
+        return Some(Payee::UserId);
+    }
+    payee::is_openid(&id).then_some(Payee::OpenId)
 }
 
 /// Returns the name by which Alipay knows a certificate.
@@ -138,10 +145,16 @@ fn root_serials(file: &KeyFile) -> Result<String, SetupError> {
 #[async_trait]
 impl Provider for Alipay {
     async fn ask(&self, transfer: &Transfer) -> Answer {
-        if let Some(blocked) = self.invalid_payee(transfer) {
-            return blocked;
+        // The order may have been sent while the settings named the other kind. Callers take a blocked order
+        // for one that was never paid.
+        let answer = match kind_of(transfer) {
+            Some(kind) => answers::to_ask(self.query(&transfer.id.to_string()).await, transfer, kind),
+            None => Answer::Absent,
+        };
+        match answer {
+            Answer::Absent => self.invalid_payee(transfer).unwrap_or(Answer::Absent),
+            answer => answer,
         }
-        answers::to_ask(self.query(&transfer.id.to_string()).await, transfer, self.settings.payee)
     }
 
     async fn send(&self, transfer: &Transfer) -> Answer {

@@ -156,7 +156,7 @@ fn the_daily_limit_stops_sending() {
 }
 
 #[test]
-fn a_login_of_another_kind_is_blocked_without_a_call() {
+fn a_login_of_another_kind_is_blocked_and_never_sent() {
     let server = AlipayServer::start();
     let kinds = [
         ("user_id", ["42", "1088123412341234", "20881234123412345", OPEN_ID]),
@@ -170,7 +170,16 @@ fn a_login_of_another_kind_is_blocked_without_a_call() {
             }
         }
     }
-    assert!(server.requests().is_empty());
+    let methods: Vec<String> = server.requests().into_iter().map(|request| request.method).collect();
+    assert_eq!(methods, ["GET", "GET"], "only the two ids of Alipay are asked about");
+}
+
+#[test]
+fn a_payment_is_still_found_after_the_kind_of_payee_was_changed() {
+    let (server, client, order) = start();
+    assert_eq!(client.send(&order), paid(888));
+    let changed = Client::open(&server.table().replace("user_id", "open_id"));
+    assert_eq!(changed.ask(&order), paid(888));
 }
 
 #[test]
