@@ -10,7 +10,7 @@
 
 use futures_util::future::BoxFuture;
 use payment::payout::mandate::{Rider, Scope, Terms};
-use payment::payout::purse::{OrderState, Purse};
+use payment::payout::purse::{NoteKind, OrderState, Purse};
 use payment::payout::settings::{Backend, wallet_identity};
 use payment::payout::store::{self, Purses};
 use world::UnixMs;
@@ -45,7 +45,8 @@ pub struct RevisionPlan {
 #[derive(Clone, Copy, Debug, Default)]
 struct History {
     first_order: Option<UnixMs>,
-    has_paid: bool,
+    /// True if the back end has paid an order, or holds one that it may still pay.
+    has_taken_orders: bool,
     /// True if treasurers have relied on the deadline.
     is_final: bool,
 }
@@ -53,9 +54,10 @@ struct History {
 impl History {
     fn add(&mut self, purse: &Purse, backend: Backend) {
         self.is_final |= !purse.lapsed.is_zero();
+        self.has_taken_orders |= purse.note_kind().is_some_and(NoteKind::is_with_back_end);
         for order in &purse.orders {
             self.first_order = Some(self.first_order.map_or(order.made_ms, |first| first.min(order.made_ms)));
-            self.has_paid |= order.state == OrderState::Paid;
+            self.has_taken_orders |= order.state == OrderState::Paid;
             self.is_final |= order.by_file && backend != Backend::File;
         }
     }
@@ -161,9 +163,9 @@ impl Case<'_> {
     /// Lets a merchant change only to correct a mistyped number, under which nothing can have been paid.
     fn check_merchant(&self) -> Result<()> {
         let is_merchant = self.terms.backend != Backend::Wallet && !self.terms.identities().is_empty();
-        if is_merchant && self.history.has_paid {
+        if is_merchant && self.history.has_taken_orders {
             let message = format!(
-                "{} has paid winners, and another account would not know its orders: put [payout] back",
+                "{} has taken orders, and another account would pay them again: put [payout] back",
                 self.terms.account()
             );
             return Err(OpError::new(ErrorKind::Refused, message));
@@ -241,6 +243,7 @@ impl Treasury {
 
 #[cfg(test)]
 mod tests {
+    use payment::payout::purse::Note;
     use payment::payout::settings::DAY;
     use ticket::money::Fen;
 
@@ -291,5 +294,14 @@ mod tests {
         };
         assert_eq!(replace(OrderState::Open).expect("mistyped").identities(), ["other"]);
         assert_eq!(replace(OrderState::Paid).expect_err("it has paid").kind, ErrorKind::Refused);
+    }
+
+    #[test]
+    fn a_merchant_that_holds_an_unconfirmed_bill_is_not_replaced() {
+        let held = Purse { note: Some(Note::new(NoteKind::Confirm, "{}")), ..purse(OrderState::Open) };
+        let terms = extended(Backend::Wechat, &held, DEADLINE.plus(DAY * 2)).expect("pinned");
+        let case = Case { identity: Some("other".to_owned()), ..case(&terms, &held) };
+        let refusal = case.revised(&Revision::Addresses(Vec::new())).expect_err("its user may confirm it");
+        assert_eq!(refusal.kind, ErrorKind::Refused);
     }
 }
