@@ -13,14 +13,16 @@
 //!
 //! Not here: the files' formats, and the pause that unexplained money calls for.
 
+mod by_user;
 mod compare;
 mod gathered;
 mod judge;
 mod line;
 mod net;
 
+pub use by_user::StatedPayments;
 pub use compare::{Books, compare};
-pub use gathered::{FileReader, Source, StatedPayments, Statement};
+pub use gathered::{FileReader, Source, Statement};
 pub use line::{Line, Period, Place, Reference};
 
 #[cfg(test)]

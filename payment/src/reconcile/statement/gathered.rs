@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use ticket::id::BuildId;
-use ticket::money::Fen;
 use ticket::user::Login;
 use world::UnixMs;
 
@@ -23,9 +22,6 @@ use crate::reconcile::report::{PayoutFigures, StatementFile};
 /// Difference between our clock and the back end's that causes no finding at the ends of a period.
 const CLOCKS_DIFFER_BY: Duration = Duration::from_secs(5);
 const ALWAYS: Period = Period { from: UnixMs(0), until: UnixMs(u64::MAX) };
-
-/// The amounts that each user has received, by the number of the order; 0 for an order that failed or came back.
-pub type StatedPayments = BTreeMap<Login, BTreeMap<u16, Fen>>;
 
 /// The orders that a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +67,7 @@ pub struct Statement {
     pub(super) figures: PayoutFigures,
     periods: Vec<(Source, Period)>,
     /// The users whom the lines name, if they are kept.
-    payees: Option<BTreeMap<PurseId, Login>>,
+    pub(super) payees: Option<BTreeMap<PurseId, Login>>,
     /// The order of each transfer; `None` if lines name several.
     orders: BTreeMap<TransferKey, Option<OrderId>>,
     unnamed: Vec<Unnamed>,
@@ -106,26 +102,6 @@ impl Statement {
     /// Creates a statement that can tell [`Statement::payments_by_user`].
     pub fn keeping_payees(build: BuildId) -> Statement {
         Statement { payees: Some(BTreeMap::new()), ..Statement::new(build) }
-    }
-
-    /// Returns the result of each order, and the number of orders whose users no line names.
-    pub fn payments_by_user(mut self) -> (StatedPayments, u64) {
-        self.tie_lines();
-        let payees = self.payees.unwrap_or_default();
-        let mut payments = StatedPayments::new();
-        let mut nameless = 0;
-        self.movements.sort_by_key(|movement| (movement.id, movement.fen));
-        for own in self.movements.chunk_by(|one, next| one.id == next.id) {
-            let largest = &own[own.len() - 1];
-            let Some(login) = payees.get(&largest.id.purse) else {
-                nameless += 1;
-                continue;
-            };
-            let returned = own[0].fen.min(0);
-            let paid = Fen::new(u64::try_from(largest.fen.saturating_add(returned)).unwrap_or(0));
-            payments.entry(*login).or_default().insert(largest.id.number, paid);
-        }
-        (payments, nameless)
     }
 
     pub fn build(&self) -> BuildId {

@@ -404,3 +404,22 @@ async fn a_return_with_only_the_providers_number_is_tied_to_its_order_in_another
         assert_eq!(compared.kinds(), expected);
     }
 }
+
+#[test]
+fn a_user_has_received_an_order_that_came_back_and_was_paid_again() {
+    let received = |files: &[&[i64]]| {
+        let mut statement = Statement::keeping_payees(BUILD);
+        for amounts in files {
+            let mut file = statement.file("bank.csv".into());
+            for fen in *amounts {
+                file.add(Line { payee: Some(login(1).to_string()), ..line(1, *fen) });
+            }
+            file.finish(Source::Account, None, None);
+        }
+        let (payments, _) = statement.payments_by_user();
+        payments[&login(1)][&0].get()
+    };
+    assert_eq!(received(&[&[500, -500, 500]]), 500);
+    assert_eq!(received(&[&[500], &[500, -500]]), 0);
+    assert_eq!(received(&[&[500, 500]]), 500);
+}
