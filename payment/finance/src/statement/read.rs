@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use payment::reconcile::statement::{Source, Statement};
+use payment::reconcile::statement::{Reference, Source, Statement};
 use world::UnixMs;
 use world::text::printable;
 
@@ -14,6 +14,9 @@ use super::table;
 use crate::error::{FinanceError, Result};
 use crate::payments_file::{self, PaymentsFile};
 use crate::profile::Profile;
+
+const NO_IDS: &str = "no line has an order id, so this file confirms no payment. Check that it is the statement of \
+    the paying account; do not pay anybody again because of it";
 
 /// The ends of the period that the caller has stated. They override a file's own.
 #[derive(Clone, Copy, Default)]
@@ -46,15 +49,45 @@ pub fn add_file(
     let mut reader = statement.file(name.clone());
     let unreadable = |why| FinanceError::WrongCells(vec![printable(&format!("{name}: {why}"))]);
     if let Some(text) = providers::statement::downloaded(&bytes).map_err(unreadable)? {
-        let period =
-            providers::statement::read(&name, &text, &mut |line, number| reader.add_numbered(line, number))?;
+        let mut has_outflow = false;
+        let mut has_order = false;
+        let period = providers::statement::read(&name, &text, &mut |line, number| {
+            has_outflow |= line.fen > 0;
+            has_order |= matches!(line.reference, Reference::Order(_));
+            reader.add_numbered(line, number);
+        })?;
         let from = stated.from.or(period.map(|period| period.from));
         let until = stated.until.or(period.map(|period| period.until));
         reader.finish(Source::Account, from, until);
-        return Ok(None);
+        return Ok((has_outflow && !has_order).then(|| printable(&format!("{name}: {NO_IDS}"))));
     }
     let file = PaymentsFile::new(path, bytes, build, profile)?;
     let (source, warning) = table::read(&file, zone, &mut |line| reader.add(line))?;
     reader.finish(source, stated.from, stated.until);
     Ok(warning)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::payments_file::testing::{BUILD, id, profile};
+
+    #[test]
+    fn a_providers_bill_whose_payments_have_no_order_ids_gets_a_warning() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = dir.path().join("bill.csv");
+        let warning = |voucher: &str| {
+            let bill = format!(
+                "记账时间,微信支付业务单号,业务类型,收支类型,收支金额(元),业务凭证号\n\
+                 `2027-02-05 20:00:01,`1330,`商家转账,`支出,`8.88,`{voucher}\n\
+                 资金流水总笔数,收入笔数,收入金额,支出笔数,支出金额\n`1,`0,`0.00,`1,`8.88\n"
+            );
+            std::fs::write(&path, bill).expect("written");
+            let mut statement = Statement::new(BUILD);
+            add_file(&mut statement, &path, StatedPeriod::default(), &TimeZone::UTC, &profile(""))
+                .expect("read")
+        };
+        assert_eq!(warning(&id(0)), None);
+        assert!(warning("1330").expect("a warning").ends_with(NO_IDS));
+    }
 }
