@@ -18,8 +18,8 @@ use sheet::row::Row;
 use ticket::id::BuildId;
 use world::text::printable;
 
-use self::place::{COMPLAINTS_MAX, Header};
-pub use self::place::{Complaint, RowPlace, refuse};
+use self::place::Header;
+pub use self::place::{COMPLAINTS_MAX, Complaint, RowPlace, refuse};
 pub use self::row::{AMOUNTS, DIRECTIONS, Direction, PaymentRow, resembles_order};
 use self::row::{REFERENCES, orders_in};
 use crate::error::{self, FinanceError, NO_HEADER, Result};

@@ -16,9 +16,9 @@ const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Banks' delimiters of several characters, and the one character that stands in for them.
 const LONG_DELIMITERS: [&str; 3] = ["|!|", "|!", "|@|"];
 const UNIT_SEPARATOR: u8 = 0x1f;
-/// Room for about a million rows of payments.
+/// Room for one full sheet of payments, and a cover. Comparing a row with the books takes about 350 bytes.
 const WORKBOOK_LIMITS: Limits =
-    Limits { unpacked_bytes_max: 2 << 30, held_bytes_max: 352 << 20, row_bytes: 160 };
+    Limits { unpacked_bytes_max: 2 << 30, held_bytes_max: 352 << 20, row_bytes: 160, rows_max: 1_100_000 };
 /// Text in one row of a workbook, which stores equal texts once.
 const ROW_BYTES_MAX: usize = 1 << 20;
 

@@ -43,7 +43,9 @@ pub fn is_workbook(bytes: &[u8]) -> bool {
 
 impl<'a> Workbook<'a> {
     pub fn open(bytes: &'a [u8], unpacked_bytes_max: u64) -> Result<Workbook<'a>, ReadError> {
-        Workbook::within(bytes, Limits { unpacked_bytes_max, held_bytes_max: HELD_BYTES_MAX, row_bytes: 0 })
+        let limits =
+            Limits { unpacked_bytes_max, held_bytes_max: HELD_BYTES_MAX, row_bytes: 0, rows_max: u64::MAX };
+        Workbook::within(bytes, limits)
     }
 
     pub(crate) fn within(bytes: &'a [u8], limits: Limits) -> Result<Workbook<'a>, ReadError> {

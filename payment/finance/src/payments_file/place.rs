@@ -12,7 +12,7 @@ use crate::profile::{Field, Profile};
 
 const COMPLAINTS_SHOWN_MAX: usize = 100;
 /// Complaints after which a reader keeps no more.
-pub(crate) const COMPLAINTS_MAX: usize = 100_000;
+pub const COMPLAINTS_MAX: usize = 100_000;
 
 /// The columns of a table. A bank may add its own column for a field that the export has.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

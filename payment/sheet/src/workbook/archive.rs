@@ -27,6 +27,8 @@ pub(crate) struct Limits {
     pub held_bytes_max: u64,
     /// Memory that the caller keeps for each row.
     pub row_bytes: u64,
+    /// Rows of all sheets together.
+    pub rows_max: u64,
 }
 
 pub(super) fn unreadable(cause: impl Into<Box<dyn Error + Send + Sync>>) -> ReadError {
@@ -50,7 +52,7 @@ pub(super) fn measure(bytes: &[u8], limits: Limits) -> Result<Meter, ReadError> 
         return Err(too_large(format!("the workbook has more than {PARTS_MAX} parts")));
     }
     let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(unreadable)?;
-    let mut meter = Meter::new(limits.held_bytes_max, limits.row_bytes);
+    let mut meter = Meter::new(limits.held_bytes_max, limits.row_bytes, limits.rows_max);
     let mut unpacked: u64 = 0;
     for index in 0..archive.len() {
         let part = archive.by_index(index).map_err(unreadable)?;

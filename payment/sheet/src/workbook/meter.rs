@@ -11,6 +11,7 @@ use std::io::{BufReader, Read};
 use quick_xml::errors::{Error, IllFormedError};
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::reader::Reader;
+use world::text::grouped;
 
 use crate::error::{Fault, ReadError};
 
@@ -34,6 +35,8 @@ pub(super) struct Meter {
     held_bytes: u64,
     held_bytes_max: u64,
     row_bytes: u64,
+    rows: u64,
+    rows_max: u64,
 }
 
 /// The state within one part.
@@ -64,8 +67,8 @@ fn damaged(what: &str) -> ReadError {
 }
 
 impl Meter {
-    pub fn new(held_bytes_max: u64, row_bytes: u64) -> Meter {
-        Meter { has_merged_cells: false, held_bytes: 0, held_bytes_max, row_bytes }
+    pub fn new(held_bytes_max: u64, row_bytes: u64, rows_max: u64) -> Meter {
+        Meter { has_merged_cells: false, held_bytes: 0, held_bytes_max, row_bytes, rows: 0, rows_max }
     }
 
     /// Measures a part as far as it is XML. calamine can read no further.
@@ -112,7 +115,14 @@ impl Meter {
     /// Returns the memory that stays in use for an element whose tag has `len` bytes.
     fn memory_of(&mut self, element: &BytesStart<'_>, len: u64, part: &mut Part) -> Result<u64, ReadError> {
         Ok(match element.local_name().as_ref() {
-            "row" => self.row_bytes,
+            "row" if self.rows == self.rows_max => {
+                let message = format!("the workbook has more than {} rows", grouped(self.rows_max));
+                return Err(Fault::new(message, "save each sheet as a file of its own").of_file());
+            }
+            "row" => {
+                self.rows += 1;
+                self.row_bytes
+            }
             "si" => SMALL_RECORD_BYTES,
             "mergeCell" => {
                 self.has_merged_cells = true;

@@ -7,12 +7,18 @@ use zip::write::SimpleFileOptions;
 
 use super::archive::{Limits, measure};
 
+const LIMITS: Limits =
+    Limits { unpacked_bytes_max: 8 << 20, held_bytes_max: 1 << 20, row_bytes: 100, rows_max: u64::MAX };
+
 fn measured(xml: &str) -> Result<(), String> {
+    measured_within(xml, LIMITS)
+}
+
+fn measured_within(xml: &str, limits: Limits) -> Result<(), String> {
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     archive.start_file("xl/any.bin", SimpleFileOptions::default()).expect("a part");
     archive.write_all(xml.as_bytes()).expect("written");
     let bytes = archive.finish().expect("an archive").into_inner();
-    let limits = Limits { unpacked_bytes_max: 8 << 20, held_bytes_max: 1 << 20, row_bytes: 100 };
     measure(&bytes, limits).map(drop).map_err(|error| error.to_string())
 }
 
@@ -48,4 +54,11 @@ fn what_would_multiply_in_memory_or_time_is_refused() {
         let refusal = measured(&xml).expect_err(words);
         assert!(refusal.contains(words), "{refusal}");
     }
+}
+
+#[test]
+fn one_row_beyond_the_maximum_is_refused() {
+    let with_rows = |count| measured_within(&"<row/>".repeat(count), Limits { rows_max: 3, ..LIMITS });
+    assert_eq!(with_rows(3), Ok(()));
+    assert!(with_rows(4).expect_err("too many").contains("more than 3 rows"));
 }

@@ -71,7 +71,7 @@ pub(super) async fn run(Import { file, options, profile, correct }: Import, form
     } else {
         session.plan_import(&results).await?
     };
-    for (entry, problem) in planned.as_ref().err().into_iter().flatten() {
+    for (entry, problem) in planned.as_ref().err().into_iter().flatten().take(payments_file::COMPLAINTS_MAX) {
         let text = problem.describe(entry, |at| session.time(at));
         complaints.push(entry.place.complaint(bank_results::fields(problem), text));
     }
