@@ -7,6 +7,7 @@ use admin::config::Cluster;
 use kvsvr::api::Kv;
 use payment::payout::mandate::{self, Terms, mandate_key};
 use serde_json::{Value, json};
+use tests::people::People;
 use tests::{DevCluster, Ran, eventually, free_base_port, hongbao, path};
 use ticket::sign::SigningKey;
 use world::UnixMs;
@@ -161,20 +162,32 @@ fn a_banks_own_template_is_paid_and_its_later_answers_are_booked() {
     export("DIR/2.csv --new").expect(0);
     let accounts: Vec<String> = event.exported("2.csv").into_iter().map(|mut row| row.remove(1)).collect();
     assert_eq!(accounts, ["6203"]);
-    export("DIR/again.csv --repeat").expect(0);
-    event.cluster.run("audit search REPEAT -o json").says(0, &["of earlier exports"]);
 
     let rows = event.exported("1.csv");
     assert_eq!(rows[0][ORDER].len(), 22);
     let answer = |one: &str, other: &str| {
         format!("REF,账号,AMT,状态\n{},{one}\n{},{other}", rows[0].join(","), rows[1].join(","))
     };
+    write("third.csv", "用户,户名,账号\n3,丙,6203");
     write("first.csv", &answer("00", "失败"));
     write("later.csv", &answer("退票", "00"));
     let import = |rest: &str| event.types(&format!("payout import --yes --profile DIR/bank.toml {rest}"));
     import("DIR/first.csv").expect(0);
     import("DIR/later.csv").says(2, &["--correct"]);
-    import("DIR/later.csv --correct").says(0, &["now returned", "paid after all"]);
+
+    let mut people = People { cluster: event.cluster };
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    let agreed = |step: &str, deed: &str| {
+        let line = format!("payout {step} --yes --profile DIR/bank.toml --build BUILD");
+        let ask = || people.cluster.types(&line.replace("DIR", people.cluster.dir()), &event.build);
+        people.approve("ada", &ask().says(7, &[deed]));
+        ask()
+    };
+    agreed("import DIR/later.csv --correct", "came back").says(0, &["now returned", "paid after all"]);
+    agreed("export --payees DIR/third.csv --out DIR/again.csv --repeat", "REPEAT").expect(0);
+    let event = Event { cluster: people.cluster, ..event };
+    event.cluster.run("audit search REPEAT -o json").says(0, &["of earlier exports"]);
     let money = json!({ "unreleased_fen": 0, "owed_fen": first, "sending_fen": third, "paid_fen": second, "lapsed_fen": 0 });
     assert_eq!(event.money(), money);
     let compared =

@@ -1,5 +1,7 @@
 //! The real payer pays through each provider, with its books in memory.
 
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -194,4 +196,27 @@ fn money_that_a_wechat_user_did_not_confirm_is_paid_by_the_next_withdrawal() {
     server.confirm(&running.await_package(OPENID));
     running.await_paid(OPENID, 888);
     assert_eq!(server.received(OPENID), 888);
+}
+
+#[test]
+fn a_payer_asks_its_proxy_for_a_tunnel_and_speaks_tls_in_it() {
+    const TLS_HANDSHAKE: u8 = 22;
+    let server = AlipayServer::start();
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
+    proxy.set_nonblocking(true).expect("set");
+    let address = proxy.local_addr().expect("an address");
+    let table: toml::Table = server.table().parse().expect("TOML");
+    let any_ca = table["payout"]["alipay"]["alipay_cert_file"].as_str().expect("a file");
+    let through_proxy = format!("proxy = \"http://{address}\"\nca_file = \"{any_ca}\"\nurl = \"https:");
+    let running = RunningPayer::open(&server.table().replace("url = \"http:", &through_proxy));
+    running.release(USER_ID, 888);
+
+    let (mut caller, _) = eventually("the payer calls the proxy", || proxy.accept().ok());
+    let lines = BufReader::new(&caller).lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    assert_eq!(head[0], format!("CONNECT {} HTTP/1.1", server.url().replace("http://", "")));
+    caller.write_all(b"HTTP/1.1 200 OK\r\n\r\n").expect("answered");
+    let mut first = [0];
+    caller.read_exact(&mut first).expect("the tunnel is used");
+    assert_eq!(first, [TLS_HANDSHAKE]);
 }
