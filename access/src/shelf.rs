@@ -153,6 +153,8 @@ impl Demand {
 pub struct Meter {
     older: Mark,
     newer: Mark,
+    /// False while the marks date from a time in which nobody could win.
+    is_running: bool,
     last_eligible: u64,
     risen_at_ms: Option<u64>,
 }
@@ -164,6 +166,11 @@ struct Mark {
 }
 
 impl Meter {
+    /// Leaves the time until the next reading out of the rate.
+    pub fn pause(&mut self) {
+        self.is_running = false;
+    }
+
     /// Returns how many packets users will request within one lead, at the rate of the last lead. Call it at
     /// least twice per lead. Times count from any fixed moment.
     pub fn read(&mut self, now_ms: u64, eligible: u64, lead_ms: u64) -> u32 {
@@ -172,9 +179,15 @@ impl Meter {
             self.last_eligible = eligible;
             self.risen_at_ms = Some(now_ms);
         }
+        let mark = Mark { at_ms: now_ms, eligible };
+        if !self.is_running {
+            self.is_running = true;
+            self.older = mark;
+            self.newer = mark;
+        }
         if self.newer.at_ms + lead_ms / 2 <= now_ms {
             self.older = self.newer;
-            self.newer = Mark { at_ms: now_ms, eligible };
+            self.newer = mark;
         }
         let is_idle = self.risen_at_ms.is_none_or(|at_ms| at_ms + 2 * lead_ms <= now_ms);
         if is_idle {
@@ -263,6 +276,16 @@ mod tests {
         assert!(0 < play(&mut meter, &mut eligible, (3_000, 3_300), 0), "one lead without shakes");
         assert_eq!(play(&mut meter, &mut eligible, (3_300, 3_600), 0), 0, "two leads without shakes");
         assert!(1 <= meter.read(50_000, eligible + 1, LEAD_MS), "a single shake");
+    }
+
+    #[test]
+    fn the_time_before_a_slot_and_in_a_pause_does_not_lower_the_demand() {
+        const HOUR_MS: u64 = 3_600_000;
+        let mut meter = Meter::default();
+        let mut eligible = 0;
+        assert_eq!(play(&mut meter, &mut eligible, (HOUR_MS, HOUR_MS + 40), 1_000), 200);
+        meter.pause();
+        assert_eq!(play(&mut meter, &mut eligible, (2 * HOUR_MS, 2 * HOUR_MS + 40), 1_000), 200);
     }
 
     #[test]

@@ -137,6 +137,8 @@ pub struct Deployment {
     pub roster: Roster,
     pub kv: LocalKv,
     pub clock: Arc<ManualClock>,
+    /// The disk of the nodes that start from now on.
+    pub disk: Arc<dyn Disk>,
     dirs: BTreeMap<NodeId, tempfile::TempDir>,
 }
 
@@ -169,7 +171,7 @@ impl Deployment {
         let now = UnixMs(START.0.checked_add_signed(after_ms).expect("a time"));
         let kv = store();
         let clock = Arc::new(ManualClock::at(now));
-        let deployment = Deployment { roster, kv, clock, dirs };
+        let deployment = Deployment { roster, kv, clock, disk: Arc::new(RealDisk), dirs };
         deployment.publish();
         deployment
     }
@@ -239,7 +241,7 @@ impl Deployment {
         let clock = Arc::clone(&self.clock);
         let mirror = Mirror::new(config.node, &[], config.poll);
         tokio::spawn(Arc::clone(&mirror).follow(Arc::new(self.kv.through(of_mirror)), clock.clone()));
-        AccessNode::start(config, (kv, &mirror), Arc::new(RealDisk), clock)
+        AccessNode::start(config, (kv, &mirror), Arc::clone(&self.disk), clock)
     }
 
     pub fn unsealer(&self) -> Unsealer {

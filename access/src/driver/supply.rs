@@ -87,11 +87,15 @@ impl Driver {
     /// Returns the next claim, if any, and the time until the next decision.
     fn decide(&mut self) -> (Decision, Duration) {
         let nothing = (Decision { target: None, claimable_at: None }, self.config.poll);
-        let Some(window) = self.running().cloned() else { return nothing };
+        let Some(window) = self.running().cloned() else {
+            self.progress.meter.pause();
+            return nothing;
+        };
         let Some(serving) = self.serving.as_ref() else { return nothing };
         let Some(files) = serving.holdings.get(&window.slot) else { return nothing };
         let Some(claims) = serving.follower.claims(window.slot) else { return nothing };
         if self.state.failed_over || !self.knows_files_of(window.slot) {
+            self.progress.meter.pause();
             return nothing;
         }
         if self.progress.slot != window.slot {

@@ -1,6 +1,7 @@
 //! Running nodes over one store, judged by the tickets that users hold, not by what nodes say about themselves.
 
 mod arrival;
+mod full_disk;
 mod periods;
 mod sponsors;
 mod store;
@@ -204,7 +205,6 @@ async fn what_a_crash_skips_is_what_the_process_held_and_a_stop_skips_nothing() 
 
 /// Has a node's process die before or after its `call` to the store; another one goes on.
 async fn die_at(call: u64, fault: Fault) {
-    // While the clock stands, records are claimed one by one, and the store in memory looks at all claims for each.
     const COUNT: u32 = 600;
     let (scene, users) = scene(&[(0, &["a1"], COUNT)], MOMENT_MS).await;
     let at = scene.start_through("a1", Injector::with([(call, fault)]));
@@ -246,6 +246,7 @@ async fn nothing_is_claimed_without_demand_and_what_nobody_asks_for_is_returned(
     assert_eq!(free(&scene).await, 4_000, "a claim without demand");
     assert_eq!(users.take(&at, 50).await, 50);
     eventually("more is claimed than was asked for", || held(&at) > 0).await;
+    at_rest(&at).await;
     scene.clock.advance(Duration::from_secs(2));
     eventually("the rest is given back", || held(&at) == 0).await;
     looks_more(&faults).await;

@@ -1,0 +1,83 @@
+//! A node whose disk has no room for its journal of issue.
+
+use std::io;
+use std::path::Path;
+
+use ticket::control::{IssuerRecord, issuer_key};
+use ticket::journal::{held_chunks, open_chunk};
+use world::disk::{Draft, Opened, RealDisk};
+
+use super::*;
+
+#[derive(Default)]
+struct FillingDisk {
+    is_full: AtomicBool,
+}
+
+impl Disk for FillingDisk {
+    fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        RealDisk.draft(path)
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        RealDisk.read(path)
+    }
+
+    fn load(&self, path: &Path) -> io::Result<Box<dyn Opened>> {
+        RealDisk.load(path)
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        RealDisk.create_dir_all(path)
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        RealDisk.list(path)
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        RealDisk.exists(path)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove(path)
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove_dir_all(path)
+    }
+}
+
+/// Counts the entries in the journals on a1's disk.
+async fn journalled(scene: &Deployment) -> usize {
+    let dir = build_dir(scene.dir("a1"), BUILD);
+    let mut entries = 0;
+    for name in held_chunks(&RealDisk, &dir).expect("listed") {
+        let issuer = records::get::<IssuerRecord>(&scene.kv, &issuer_key(BUILD, name.issuer)).await;
+        let key = issuer.expect("get").expect("registered").record.key;
+        let bytes = RealDisk.read(&name.path_in(&dir)).expect("read");
+        entries += open_chunk(BUILD, name, &bytes, &key).expect("sound").len();
+    }
+    entries
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_reports_a_full_disk_and_journals_every_winner_once_there_is_room() {
+    let (mut scene, users) = scene(&[(0, &["a1"], 100)], MOMENT_MS).await;
+    let disk = Arc::new(FillingDisk::default());
+    scene.disk = disk.clone();
+    let node = scene.start("a1");
+    eventually("it serves", || node.status().boot_epoch.is_some()).await;
+
+    disk.is_full.store(true, Ordering::Relaxed);
+    assert_eq!(users.take(&node, 5).await, 5);
+    eventually("it reports the disk", || node.obstacle() == Some(Obstacle::DiskFull)).await;
+    assert_eq!(journalled(&scene).await, 0);
+
+    disk.is_full.store(false, Ordering::Relaxed);
+    eventually("it serves again", || node.obstacle().is_none()).await;
+    assert_eq!(journalled(&scene).await, 5);
+}
