@@ -9,6 +9,8 @@
 //! ```
 //! Invariant: nothing is booked before every check has passed, and the event starts only after all is booked.
 
+use access::lifecycle::Change;
+use access::records::Versioned;
 use access::{exposures, records};
 use admin::api::{Accept, ActivateRequest, EventOutcome};
 use admin::error::{ErrorKind, OpError, Result};
@@ -18,6 +20,7 @@ use kvsvr::api::Kv;
 use payment::fund::{FundError, check_preloaded};
 use payment::{fund, refund};
 use ticket::control::{self, EventRecord, EventState, InstantRecord};
+use ticket::id::BuildId;
 use ticket::keys::KeyList;
 use ticket::manifest::{Manifest, SlotEntry, WindowEntry};
 use ticket::rules::{RuleTimeline, Rules};
@@ -37,23 +40,14 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     let now = admin.clock.now();
     let record = &request.event;
     admin::money::deletion::check_kept(kv, record.build).await?;
-    let active = records::event(kv).await?;
-    let revision = active.as_ref().map(|active| active.revision);
-    let last = active.map(|active| active.record);
-    if let Some(active) = last.as_ref().filter(|active| active.build == record.build) {
-        return already_active(admin, record, active).await;
-    }
-    let change = match succession::check(admin, last.as_ref(), request).await {
-        Ok(change) => change,
-        // An earlier try of this request may have succeeded since the active event was read.
-        Err(refusal) => match records::event(kv).await? {
-            Some(active) if active.record.build == record.build => {
-                return already_active(admin, record, &active.record).await;
-            }
-            _ => return Err(refusal),
-        },
+    let check =
+        |last: Option<EventRecord>| async move { succession::check(admin, last.as_ref(), request).await };
+    let (last, change) = match find_standing(kv, record.build, check).await? {
+        Standing::Active(active) => return already_active(admin, record, &active).await,
+        Standing::Next { last, change } => (last, change),
     };
-    let before = last.map_or("none".to_owned(), |last| last.event);
+    let revision = last.as_ref().map(|last| last.revision);
+    let before = last.map_or("none".to_owned(), |last| last.record.event);
     check_slots(record, now)?;
     check_not_past(request, now)?;
     let manifest = check_build(admin, request)?;
@@ -83,6 +77,33 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })
+}
+
+/// The place of a requested build among the cluster's events.
+enum Standing {
+    Active(EventRecord),
+    Next { last: Option<Versioned<EventRecord>>, change: Change },
+}
+
+/// Finds out whether `build` is active, or else whether `check` lets it follow the active event.
+async fn find_standing<F: Future<Output = Result<Change>>>(
+    kv: &dyn Kv,
+    build: BuildId,
+    check: impl FnOnce(Option<EventRecord>) -> F,
+) -> Result<Standing> {
+    let last = match records::event(kv).await? {
+        Some(active) if active.record.build == build => return Ok(Standing::Active(active.record)),
+        last => last,
+    };
+    let record = last.as_ref().map(|last| last.record.clone());
+    match check(record).await {
+        Ok(change) => Ok(Standing::Next { last, change }),
+        // An earlier try of this request may have succeeded since the active event was read.
+        Err(refusal) => match records::event(kv).await? {
+            Some(active) if active.record.build == build => Ok(Standing::Active(active.record)),
+            _ => Err(refusal),
+        },
+    }
 }
 
 /// Answers a request for the build that is active.
@@ -204,9 +225,29 @@ async fn check_money(kv: &dyn Kv, manifest: &Manifest, treasurers: u8) -> Result
 
 #[cfg(test)]
 mod tests {
+    use kvsvr::testing::LocalKv;
     use serde_json::{from_value, json};
 
     use super::*;
+
+    /// Asks for `build`, while `winner` becomes active and makes the check fail.
+    async fn lose_race(build: BuildId, winner: &EventRecord) -> Result<Standing> {
+        let kv = &LocalKv::new(1);
+        let check = |_| async move {
+            kv.put(control::EVENT_KEY.as_bytes(), &control::encode(winner)).await.expect("put");
+            Err(succession::not_closed(winner))
+        };
+        find_standing(kv, build, check).await
+    }
+
+    #[tokio::test]
+    async fn an_activation_that_its_first_try_overtakes_finds_its_build_active() {
+        let winner = steer::tests::event(EventState::Open, None);
+        let repeated = lose_race(winner.build, &winner).await;
+        assert!(matches!(repeated, Ok(Standing::Active(active)) if active == winner));
+        let other = lose_race(BuildId([2; 16]), &winner).await;
+        assert!(other.is_err_and(|refusal| refusal.kind == ErrorKind::Conflict));
+    }
 
     #[test]
     fn no_slot_ends_at_the_end_of_time() {
