@@ -144,7 +144,7 @@ fn reconcile_and_the_exports_read_an_intact_archive_as_they_read_the_cluster() {
 
     let key = event.build.join("keys/sign.pub");
     let verify = || hongbao(&["event", "verify", path(&event.archive), "--key", path(&key)]);
-    verify().says(0, &["signed and unaltered", "700.00 yuan funded"]);
+    verify().says(0, &["signed and unaltered", "+08:00", "700.00 yuan funded"]);
     let mut bytes = std::fs::read(&event.archive).expect("readable");
     bytes[100] ^= 1;
     std::fs::write(&event.archive, bytes).expect("written");

@@ -89,7 +89,7 @@ pub async fn run(command: ArchiveCommand, format: Format) -> Result<()> {
         ArchiveCommand::Archive { place, out } => write(&place, &out, format).await,
         ArchiveCommand::Verify { file, key } => {
             let key = VerifyingKey::load(&RealDisk, &key).context(ErrorKind::Invalid, "reading the key")?;
-            show(&archive::verify(&RealDisk, &file, &key)?, &file, format)
+            show(&archive::verify(&RealDisk, &file, &key)?, &file, format).await
         }
         ArchiveCommand::Delete(args) => delete(args, format).await,
     }
@@ -107,7 +107,7 @@ async fn write(place: &Place, out: &Path, format: Format) -> Result<()> {
         let unpaid = yuan(unpaid.get());
         eprintln!("hongbao: warning: {unpaid} yuan are still to be paid; archive the event again afterwards");
     }
-    show(&written, out, format)
+    show(&written, out, format).await
 }
 
 fn describe(archive: &Archive, file: &Path) -> Value {
@@ -132,8 +132,12 @@ fn totals(Totals { funded, credited, refunded, paid, lapsed, packets }: Totals) 
     )
 }
 
-fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
+async fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
     let summary = archive.summary();
+    // An event that release 0.1.0 replaced has left no record, and is shown in UTC.
+    let record = access::records::event(archive).await?;
+    let timezone = record.map(|found| found.record.timezone).unwrap_or_default();
+    let archived = format.time(summary.archived_ms, &timezone);
     print(format, &describe(archive, file), |_| {
         let event = printable(&summary.event);
         let findings = if summary.findings.is_empty() {
@@ -143,7 +147,7 @@ fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
         };
         let lines = [
             format!("{}: signed and unaltered, archive {}", file.display(), archive.signed().id()),
-            format!("event {event}, build {}, as of {}", summary.build, format.time(summary.archived_ms, "")),
+            format!("event {event}, build {}, as of {archived}", summary.build),
             totals(summary.totals),
             findings,
         ];
