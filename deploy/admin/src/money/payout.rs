@@ -38,8 +38,9 @@ use ticket::money::Fen;
 use ticket::user::Login;
 use world::UnixMs;
 
+use crate::api::activity::Balances;
 use crate::connection::Connected;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Context, ErrorKind, Result};
 use crate::http::json_body;
 use crate::security::journal::End;
 
@@ -152,6 +153,21 @@ pub fn unpaid(sums: &Sums) -> Fen {
 /// Reads the mandates of all builds, and the state of their money.
 pub async fn report(connected: &Connected) -> Result<PayoutsReport> {
     explained(connected, connected.get("/v1/payouts").await).await
+}
+
+/// Reads the money in a build's opened packets that has reached no purse, such as those that wait for a journal.
+pub async fn unreleased(connected: &Connected, payouts: &BuildPayouts) -> Result<Fen> {
+    let build = payouts.mandate.terms().build;
+    let balances: Balances = connected.get(&format!("/v1/builds/{build}/balances")).await?;
+    let opened = balances.batches.values().flat_map(|batch| [batch.pending_fen, batch.credited_fen]);
+    let opened = ticket::money::sum(opened).context(ErrorKind::Unverified, "adding up the opened packets")?;
+    Ok(opened.checked_sub(payouts.sums.released).unwrap_or(Fen::ZERO))
+}
+
+/// Describes [`unreleased`] money; `None` if there is none.
+pub fn unreleased_note(event: &str, fen: Fen) -> Option<String> {
+    let fix = "if that lasts, `hongbao reconcile run --release` releases them or says why not";
+    (!fen.is_zero()).then(|| format!("{fen} yuan of event {event} are opened but not released; {fix}"))
 }
 
 /// Replaces the answer of a node of release 0.1.0, which has no such endpoint, by the names of those nodes.

@@ -137,14 +137,22 @@ async fn zone_problems(connected: &Connected, answers: &[(NodeId, Answer)], opti
     problems
 }
 
-/// Returns a line for each warning about payouts; none if the cluster has no payouts, or is slow to say.
+/// Returns a line for each warning about payouts, and for each event with unreleased money. Returns none if the
+/// cluster has no payouts, or is slow to say.
 async fn payout_lines(connected: &Connected) -> String {
     if connected.cluster.payout.is_none() {
         return String::new();
     }
     let report = tokio::time::timeout(EVENT_WITHIN, payout::report(connected)).await;
-    let warnings = report.into_iter().flatten().flat_map(|report| payout_warnings(&report));
-    warnings.map(|what| format!("\nwarning: {what}")).collect()
+    let Ok(Ok(report)) = report else { return String::new() };
+    let mut lines: Vec<String> =
+        payout_warnings(&report).iter().map(|what| format!("warning: {what}")).collect();
+    for payouts in report.builds.iter().filter(|payouts| !payouts.is_over(report.now_ms)) {
+        let unreleased = tokio::time::timeout(EVENT_WITHIN, payout::unreleased(connected, payouts)).await;
+        let Ok(Ok(fen)) = unreleased else { break };
+        lines.extend(payout::unreleased_note(&payouts.mandate.terms().event, fen));
+    }
+    lines.iter().map(|line| format!("\n{line}")).collect()
 }
 
 /// Describes the builds whose payouts are paused, or have money left after their deadline.

@@ -9,12 +9,12 @@ use admin::connection::Connected;
 use admin::error::Result;
 use admin::money::payout::rules::PurseRules;
 use admin::money::payout::selection::NOT_BEGUN;
-use admin::money::payout::{BuildPayouts, PayoutsReport};
+use admin::money::payout::{BuildPayouts, PayoutsReport, unreleased, unreleased_note};
 use clap::Args;
 use payment::payout::mandate::{Grant, Pause};
 use serde_json::{Value, json};
 use shell::output::{Format, columns, print};
-use ticket::money::yuan;
+use ticket::money::{Fen, yuan};
 use world::text::{grouped, printable};
 use world::{NodeId, UnixMs};
 
@@ -44,6 +44,8 @@ pub(super) async fn run(Status { choice, stuck, limit }: Status, format: Format)
     let mut builds = Vec::new();
     for payouts in &report.builds {
         let mut build = describe(payouts, report.now_ms, &time);
+        // The purses are worth showing even if the accounts cannot be read.
+        build["unreleased_fen"] = json!(unreleased(&connected, payouts).await.ok());
         if stuck {
             build["stuck"] = find_stuck(&connected, payouts, report.now_ms, limit).await?;
         }
@@ -165,6 +167,10 @@ fn show_build(build: &Value) -> String {
         columns(&head, &json!([build])),
         format!("purses: {}, open orders: {}", grouped(number("purses")), grouped(number("open_orders"))),
     ];
+    lines.extend(match build["unreleased_fen"].as_u64() {
+        Some(fen) => unreleased_note(&event, Fen::new(fen)),
+        None => Some("cannot read how much is not released: run `hongbao reconcile run`".to_owned()),
+    });
     if !build["paused"].is_null() {
         let [by, at, reason] = ["by", "at", "reason"].map(|field| text(&build["paused"][field]));
         let reason = if reason.is_empty() { reason } else { format!(" ({reason})") };
