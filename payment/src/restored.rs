@@ -11,6 +11,8 @@ use ticket::control::decode;
 use ticket::id::BuildId;
 use world::UnixMs;
 
+use crate::books::purse::{Order, Purse};
+
 pub const RESTORED_PREFIX: &str = "hongbao/restored/";
 
 pub fn restored_key(build: BuildId) -> String {
@@ -30,6 +32,12 @@ pub struct Restored {
     pub caught_up_ms: Option<UnixMs>,
     /// True if the money has caught up, but nobody could show which plan was in force.
     pub is_plan_in_doubt: bool,
+    /// Time of the first restore after which the back end has not answered about every user.
+    #[serde(default)]
+    pub unanswered_since_ms: Option<UnixMs>,
+    /// True if a release without a payout log may have exported orders after the snapshot.
+    #[serde(default)]
+    pub may_lack_bank_files: bool,
 }
 
 impl Restored {
@@ -41,6 +49,26 @@ impl Restored {
     /// Returns true while the event may not issue packets.
     pub fn holds_event(&self) -> bool {
         self.is_behind() || self.is_plan_in_doubt
+    }
+
+    /// Returns true until the back end has said what it paid to every user.
+    pub fn awaits_back_end(&self) -> bool {
+        self.is_behind() || self.unanswered_since_ms.is_some()
+    }
+
+    /// Returns true if catching up left a payer's order of this purse open. Its amount may be a guess.
+    pub fn left_open(&self, purse: &Purse) -> bool {
+        let since = self.unanswered_since_ms.unwrap_or(self.restored_ms);
+        let stayed_open = |order: &Order| {
+            order.made_ms <= self.restored_ms && order.concluded_ms.is_none_or(|at| at > since)
+        };
+        purse.orders.iter().any(|order| !order.by_file && stayed_open(order))
+    }
+
+    /// Returns true if the lost cluster may have paid this user under ids that the books have not reached.
+    pub fn may_lack_payments(&self, purse: &Purse) -> bool {
+        let is_with_treasurers = !purse.lapsed.is_zero() || purse.orders.iter().any(|order| order.by_file);
+        self.unanswered_since_ms.is_some() && !is_with_treasurers && self.left_open(purse)
     }
 }
 

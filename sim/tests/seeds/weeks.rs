@@ -41,6 +41,15 @@ fn an_event_outlives_its_directory_a_node_and_a_zone() {
 }
 
 #[test]
+#[ignore = "long: plays three more weeks"]
+fn orders_that_the_wallet_paid_with_other_amounts_are_paid_once() {
+    play("hide-payments,win,release,close-orders");
+    play("snapshot,hold-orders,win-half,release,win,release,overdue,restore,catch-up");
+    let summary = play("snapshot,win-half,release,win,release,win,release,hide-payments,restore,catch-up");
+    assert_eq!(summary["faults"]["catch-up-repeated"], 1);
+}
+
+#[test]
 fn a_drawn_week_gives_the_same_trace_twice() {
     run(&format!("{PROGRAM} meta --scenario week"), 0);
 }

@@ -198,7 +198,7 @@ impl BuildDir {
             let hint = "check `hongbao slot list`, or repeat the command, which is safe";
             let outcome: EventOutcome = answer.map_err(|error: OpError| error.of_command(dry_run, hint))?;
             if outcome.changed {
-                self.note_begun();
+                self.note_begun_in(&connected.cluster.name);
             }
             Ok(outcome)
         })
@@ -230,8 +230,20 @@ impl BuildDir {
     /// Marks the build as activated. A second cluster would issue its packets again, under the same keys and
     /// nonces. A seeded build is for trials and is not marked.
     pub fn note_begun(&self) {
+        if !self.may_have_begun() {
+            self.note_begun_in("");
+        }
+    }
+
+    /// Returns the name of the cluster in which this directory activated its build, if it has noted one.
+    pub(crate) fn begun_in(&self) -> Option<String> {
+        let name = self.disk.read(&self.begun()).ok()?;
+        String::from_utf8(name).ok().filter(|name| !name.is_empty())
+    }
+
+    fn note_begun_in(&self, cluster: &str) {
         if !self.manifest.seeded
-            && let Err(error) = self.disk.publish(&self.begun(), b"")
+            && let Err(error) = self.disk.publish(&self.begun(), cluster.as_bytes())
         {
             tracing::warn!(
                 %error,

@@ -35,6 +35,7 @@ use world::mutant::{Mutant, armed};
 use world::text::printable;
 
 pub use self::account::{Account, LostWin, UnbookedPurse, UserSum};
+pub use self::directories::check_rehearsal;
 use self::doubts::Survey;
 use self::nodes::ClusterNodes;
 use super::payout::{self, CLOCK_MARGIN, PayoutStep};
@@ -81,6 +82,7 @@ pub fn catch_up<'a>(
         if armed(Mutant::RestoreNotBehind) {
             return Ok(account);
         }
+        check_rehearsal(&connected.cluster, given)?;
         deletion::check_kept(&*sources.kv, account.build).await?;
         let others = directories::others(given, &options.with)?;
         let Some(restored) = restored::read(&*sources.kv, account.build).await? else {
@@ -187,13 +189,14 @@ impl Run<'_> {
         let has_news =
             survey.log.missing.count > 0 || survey.log.has_newer_orders || self.options.statement.is_some();
         let is_vouched = self.restored.is_plan_in_doubt && account.plan_doubt.is_none();
-        let has_work = self.restored.is_behind() || is_vouched || has_news;
+        let waives_files = self.restored.may_lack_bank_files && self.options.accept_loss;
+        let has_work = self.restored.awaits_back_end() || is_vouched || has_news || waives_files;
         if has_work || survey.log.has_stopped_purse {
             match &terms {
                 Some(signed) => self.with_grant(signed, &survey, &mut evidence, account).await?,
                 None => {
                     account.ended_slots = self.end_slots(&survey).await?;
-                    self.lift_hold(account, self.options.newest).await?;
+                    self.lift_hold(account, self.options.newest, false).await?;
                 }
             }
         }
@@ -259,9 +262,10 @@ impl Run<'_> {
             if !self.options.accept_loss {
                 doubts::check_explained(&recovered.unexplained)?;
             }
+            let has_unanswered = recovered.has_unanswered;
             account.add_recovered(recovered, before, release::sums(self.treasury.money(), self.id()).await?);
             // The grant's approval has covered the asker's word.
-            self.lift_hold(account, false).await
+            self.lift_hold(account, false, has_unanswered).await
         };
         let outcome = outcome.await;
         let step = PayoutStep::Finish { scope: Scope::CatchUp, end: End::of(&outcome, account.changes()) };
@@ -279,12 +283,13 @@ impl Run<'_> {
     ) -> Result<Recovered> {
         let settings = self.connected.cluster.payout.clone().unwrap_or_else(|| Settings::new(terms.backend));
         let limits = settings.limits();
-        let has_payers =
-            terms.backend != Backend::File && terms.deadline_ms.plus(CLOCK_MARGIN) > self.restored.saved_ms;
+        let may_have_paid = terms.deadline_ms.plus(CLOCK_MARGIN) > self.restored.saved_ms
+            || self.restored.unanswered_since_ms.is_some();
+        let has_payers = terms.backend != Backend::File && may_have_paid;
         let now = payout::report(self.connected).await?.now_ms;
         let is_past_deadline = now >= terms.deadline_ms;
         if has_payers
-            && self.restored.is_behind()
+            && self.restored.awaits_back_end()
             && !self.options.accept_loss
             && self.options.statement.is_none()
         {
@@ -324,8 +329,17 @@ impl Run<'_> {
         Ok(event.slots.into_iter().map(|window| window.id).collect())
     }
 
-    async fn lift_hold(&self, account: &mut Account, is_vouched: bool) -> Result<()> {
-        let step = CatchUpStep::Finish { is_plan_in_doubt: account.plan_doubt.is_some(), is_vouched };
+    async fn lift_hold(&self, account: &mut Account, is_vouched: bool, has_unanswered: bool) -> Result<()> {
+        let lacked_files =
+            self.restored.may_lack_bank_files || (self.restored.is_behind() && account.needs_bank_files);
+        let has_results = self.options.statement.as_ref().is_some_and(|stated| !stated.is_empty());
+        let may_lack_bank_files = lacked_files && !has_results && !self.options.accept_loss;
+        let step = CatchUpStep::Finish {
+            is_plan_in_doubt: account.plan_doubt.is_some(),
+            is_vouched,
+            has_unanswered,
+            may_lack_bank_files,
+        };
         account.restored = Some(nodes::take(self.connected, self.id(), &step).await?);
         Ok(())
     }

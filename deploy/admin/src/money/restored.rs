@@ -25,6 +25,11 @@ pub enum CatchUpStep {
         is_plan_in_doubt: bool,
         /// True if only the caller's word shows which plan was in force. That takes a second treasurer.
         is_vouched: bool,
+        /// True if the back end gave no answer about some users.
+        #[serde(default)]
+        has_unanswered: bool,
+        #[serde(default)]
+        may_lack_bank_files: bool,
     },
 }
 

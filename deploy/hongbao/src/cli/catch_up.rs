@@ -8,7 +8,9 @@ use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
-use admin::money::catch_up::{Account, CatchUpOptions, LostWin, UnbookedPurse, catch_up, has_payouts};
+use admin::money::catch_up::{
+    Account, CatchUpOptions, LostWin, UnbookedPurse, catch_up, check_rehearsal, has_payouts,
+};
 use admin::money::release::Treasury;
 use admin::money::users::{UserIds, shown};
 use admin::text::{local_time, timezone};
@@ -104,6 +106,7 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
 
 /// Catches up first, if the build is behind. The account goes to stderr.
 pub(crate) async fn if_behind(connected: &Connected, build: &BuildDir) -> Result<()> {
+    check_rehearsal(&connected.cluster, build)?;
     let Some(treasury) = Box::pin(behind(connected, build)).await? else { return Ok(()) };
     Box::pin(run_first(connected, &treasury)).await
 }
@@ -158,6 +161,12 @@ fn payments(files: &[PathBuf], profile: Option<&Path>, build: &BuildDir) -> Resu
         }
     }
     let (payments, unnamed) = statement.payments_by_user();
+    if unnamed > 0 && !payments.is_empty() {
+        let message = format!(
+            "--statement names no user for {unnamed} of its payments, which could then be paid again: fill in their payees"
+        );
+        return Err(OpError::new(ErrorKind::Invalid, message));
+    }
     if unnamed > 0 {
         eprintln!(
             "hongbao: warning: {unnamed} payments are ignored, because the statement does not name their users"
@@ -211,7 +220,7 @@ fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
     } else {
         let total = money::sum(lost.iter().map(|win| win.fen)).unwrap_or(Fen::MAX);
         lines.push(format!(
-            "Lost: {} packets of {total} yuan were won and are not in the books. Some may never have been opened.",
+            "Lost: {} of the won packets, with {total} yuan. The books lack them; some may never have been opened.",
             lost.len()
         ));
         let row = |win: &LostWin| {
@@ -264,6 +273,11 @@ fn next_steps(account: &Account) -> Vec<String> {
         steps.push(
             "Import every file that went to a bank since the snapshot: `hongbao payout import`".to_owned(),
         );
+    }
+    if account.restored.as_ref().is_some_and(Restored::awaits_back_end) {
+        let step =
+            "The back end gave no answer about some users. Repeat this command before an export or a lapse.";
+        steps.push(step.to_owned());
     }
     steps.push("If payouts had begun: `hongbao payout resume`".to_owned());
     let others = account.still_behind.iter();

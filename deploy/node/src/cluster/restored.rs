@@ -26,7 +26,7 @@ use queue::api::Queue;
 use serde_json::{Value, json};
 use ticket::id::{BuildId, SlotNo};
 use ticket::opening::Opening;
-use world::{Clock, UnixMs};
+use world::Clock;
 
 use crate::context::{AdminContext, parse_json};
 use crate::event::{record, steer};
@@ -63,8 +63,18 @@ pub(crate) async fn answer(
                 CatchUpStep::EndSlots(slots) => {
                     end_slots(admin, build, &slots).await.map(|()| json!(restored.record))
                 }
-                CatchUpStep::Finish { is_plan_in_doubt, .. } => {
-                    finish(kv, restored, is_plan_in_doubt, now).await.map(|next| json!(next))
+                CatchUpStep::Finish { is_plan_in_doubt, has_unanswered, may_lack_bank_files, .. } => {
+                    let known = &restored.record;
+                    let since = known.unanswered_since_ms.unwrap_or(known.restored_ms);
+                    let next = Restored {
+                        caught_up_ms: known.caught_up_ms.or(Some(now)),
+                        // A delayed request must not hold an event again.
+                        is_plan_in_doubt: is_plan_in_doubt && known.holds_event(),
+                        unanswered_since_ms: has_unanswered.then_some(since),
+                        may_lack_bank_files,
+                        ..known.clone()
+                    };
+                    finish(kv, restored, next).await.map(|next| json!(next))
                 }
             }
         }
@@ -96,18 +106,11 @@ async fn end_slots(admin: &AdminContext, build: BuildId, slots: &BTreeSet<SlotNo
     Ok(())
 }
 
-async fn finish(
-    kv: &dyn Kv,
-    seen: Versioned<Restored>,
-    is_plan_in_doubt: bool,
-    now: UnixMs,
-) -> Result<Restored> {
+async fn finish(kv: &dyn Kv, seen: Versioned<Restored>, next: Restored) -> Result<Restored> {
     let Versioned { record, revision } = seen;
-    // A delayed request must not hold an event again.
-    if !record.holds_event() {
+    if next == record {
         return Ok(record);
     }
-    let next = Restored { caught_up_ms: record.caught_up_ms.or(Some(now)), is_plan_in_doubt, ..record };
     if !records::compare_and_set(kv, &restored_key(next.build), Some(revision), &next, Vec::new()).await? {
         return Err(OpError::new(ErrorKind::Unavailable, "another command is catching up: repeat this one"));
     }

@@ -14,7 +14,7 @@ use ticket::user::Login;
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::mandated::{FileError, MandatedPurses, Tally};
+use super::mandated::{FileError, MandatedPurses, Tally, unfinished};
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::id::{OrderId, PurseId};
 use crate::payout::purse::{NoteKind, ORDERS_MAX, Order, OrderState, Purse};
@@ -315,6 +315,11 @@ impl Rehearsal<'_> {
         if self.purse.orders.len() <= number {
             self.recreate(entry)?;
         }
+        if let Some(paid) = entry.amount.filter(|_| entry.state == OrderState::Paid)
+            && self.may_have_paid(self.purse.orders[number], paid)
+        {
+            self.purse.orders[number].amount = paid;
+        }
         let order = self.purse.orders[number];
         match entry.amount {
             None if entry.state == OrderState::Paid => return Err(Problem::NoAmount),
@@ -341,6 +346,16 @@ impl Rehearsal<'_> {
             OrderState::Open => {}
         }
         Ok(())
+    }
+
+    /// Returns true if the back end may have paid a payer's open order with this amount. It can be larger, because
+    /// `payout close` reduces orders. It can be smaller only after a restore, which has to guess amounts.
+    fn may_have_paid(&self, order: Order, paid: Fen) -> bool {
+        let is_payers = order.state == OrderState::Open && !order.by_file;
+        let is_guess =
+            self.mandated.restored.as_ref().is_some_and(|restored| restored.left_open(&self.purse));
+        let minimum = if is_guess { Fen::new(1) } else { order.amount };
+        is_payers && (minimum..=unfinished(&self.purse)).contains(&paid)
     }
 
     /// Makes an order again that a restore has lost. One without a result is made too, because the bank has it.
@@ -386,7 +401,9 @@ impl Rehearsal<'_> {
         }
         let conclusion = entry.conclusion(order);
         let now = self.mandated.now;
-        let at = entry.paid_ms.map_or(now, |at| at.max(order.made_ms).min(now));
+        // With a date before the restore, the order would look as if catching up had got an answer about it.
+        let paid_ms = entry.paid_ms.filter(|_| !self.mandated.may_lack_payments(&self.purse));
+        let at = paid_ms.map_or(now, |at| at.max(order.made_ms).min(now));
         self.purse.orders[usize::from(entry.id.number)].state = entry.state;
         self.commands.push(PurseCommand::Conclude { id: entry.id, conclusion, at });
         Ok(())

@@ -13,8 +13,9 @@ use world::UnixMs;
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
 use crate::payout::mandate::{self, Mandate, MandateError, Pause, Terms};
-use crate::payout::purse::{NoteKind, Purse};
+use crate::payout::purse::{NoteKind, Order, Purse};
 use crate::payout::store::{self, Purses, StoreError};
+use crate::restored::{self, Restored};
 
 /// Purses that are named for each reason. The others are only counted.
 const NAMED_MAX: usize = 100;
@@ -117,6 +118,7 @@ pub struct MandatedPurses<'a> {
     pub(super) mandate: Mandate,
     /// The time at which the step began. Its orders are made at this time.
     pub(super) now: UnixMs,
+    pub(super) restored: Option<Restored>,
     key: VerifyingKey,
 }
 
@@ -132,7 +134,8 @@ impl<'a> MandatedPurses<'a> {
         if mandate.terms().build != build || !mandate.signed.is_signed_by(&key) {
             return Err(FileError::TermsNotSigned(build));
         }
-        Ok(MandatedPurses { kv, mandate, now, key })
+        let restored = restored::read(kv, build).await?;
+        Ok(MandatedPurses { kv, mandate, now, restored, key })
     }
 
     pub fn terms(&self) -> &Terms {
@@ -143,10 +146,30 @@ impl<'a> MandatedPurses<'a> {
         purse.release.build == self.terms().build && purse.is_signed_by(&self.key)
     }
 
-    /// Returns true if the purse is genuine, and no payer has found that the back end disagrees with it.
+    /// Returns true if the purse is genuine, and nothing suggests that the back end disagrees with it.
     pub(super) fn is_sound(&self, purse: &Purse) -> bool {
         let is_stopped = purse.note.as_ref().is_some_and(|note| note.kind == NoteKind::Stopped);
-        !is_stopped && self.is_genuine(purse)
+        let may_be_paid = purse.open_order().is_none() && self.may_lack_payments(purse);
+        !is_stopped && !may_be_paid && self.is_genuine(purse)
+    }
+
+    pub(super) fn may_lack_payments(&self, purse: &Purse) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.may_lack_payments(purse))
+    }
+
+    /// Returns true if a restore may have lost exports, and no bank's file from after the snapshot is booked.
+    pub async fn awaits_bank_files(&self) -> Result<bool, FileError> {
+        let Some(restored) = self.restored.as_ref().filter(|restored| restored.may_lack_bank_files) else {
+            return Ok(false);
+        };
+        let is_later = |order: &Order| order.by_file && order.made_ms > restored.saved_ms;
+        let mut purses = self.purses();
+        while let Some(page) = purses.next_page().await? {
+            if page.iter().flat_map(|purse| &purse.orders).any(is_later) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(super) fn check_deadline(&self) -> Result<(), FileError> {

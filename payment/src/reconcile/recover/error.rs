@@ -52,7 +52,7 @@ pub enum RecoverError {
     BackEndDown(String),
     #[error(
         "the back end gives no answer about {count} users ({why}): repeat the command when it does. If it never \
-         will, add --accept-loss, which leaves their orders open"
+         will, add --statement with its statements, and --accept-loss for the orders that those lack"
     )]
     Unanswered { count: usize, why: String },
 }

@@ -3,7 +3,8 @@
 //! An order's id follows from its user and its number. So each user's numbers are tried in turn, until the back
 //! end does not know one. An order that is found counts as made at the snapshot, and concluded at the restore.
 //!
-//! Invariant: silence never counts as "not paid". It stops the inquiry, or leaves an open order.
+//! Invariant: silence alone never counts as "not paid". It stops the inquiry, or leaves an open order. Further
+//! payments may hide behind that order, so its purse is asked about again before it goes by file or lapses.
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::history;
 use super::nodes::{Nodes, OrderAnswer, OrderQuestion};
 use crate::payout::purse::{Note, NoteKind, ORDERS_MAX, Order, OrderState, Purse};
 use crate::payout::settings::Limits;
+use crate::reconcile::statement::StatedPayments;
 use crate::restored::Restored;
 
 const ATTEMPTS_MAX: u32 = 3;
@@ -39,6 +41,7 @@ pub(super) struct Inquirer<'a> {
     pub inquiry: &'a Inquiry,
     pub nodes: &'a dyn Nodes,
     pub restored: &'a Restored,
+    pub stated: &'a StatedPayments,
     pub accepts_silence: bool,
 }
 
@@ -50,18 +53,21 @@ impl Inquirer<'_> {
             return false;
         }
         let is_stopped = purse.note.as_ref().is_some_and(|note| note.kind == NoteKind::Stopped);
-        self.restored.is_behind() || is_stopped || purse.orders.is_empty()
+        self.restored.is_behind()
+            || is_stopped
+            || purse.orders.is_empty()
+            || self.restored.may_lack_payments(purse)
     }
 
-    /// Adds to these histories what the back end has.
-    pub async fn complete(&self, histories: &mut [Purse]) -> Result<(), RecoverError> {
+    /// Adds to these histories what the back end has. Returns false if its silence leaves an order open.
+    pub async fn complete(&self, histories: &mut [Purse]) -> Result<bool, RecoverError> {
         let mut silent: Vec<usize> = (0..histories.len()).collect();
         let mut why = String::new();
         for attempt in 0..ATTEMPTS_MAX {
             tokio::time::sleep(AGAIN_AFTER * attempt).await;
             silent = self.follow(histories, silent, &mut why).await?;
             if silent.is_empty() {
-                return Ok(());
+                return Ok(true);
             }
         }
         if !self.accepts_silence {
@@ -73,12 +79,14 @@ impl Inquirer<'_> {
                 return Err(RecoverError::Unanswered { count: silent.len(), why });
             }
         }
+        let mut is_complete = true;
         for at in silent {
             if history::owed(&histories[at]) >= self.inquiry.limits.minimum {
                 self.open_order(&mut histories[at]);
             }
+            is_complete &= histories[at].open_order().is_none();
         }
-        Ok(())
+        Ok(is_complete)
     }
 
     /// Tells the back end's trouble from some payees', by asking about an order that cannot exist.
@@ -110,6 +118,10 @@ impl Inquirer<'_> {
                 ));
             }
             for (at, answer) in std::mem::take(&mut asked).into_iter().zip(answers) {
+                let answer = match answer {
+                    OrderAnswer::Unknown(_) => self.stated_answer(&histories[at]).unwrap_or(answer),
+                    _ => answer,
+                };
                 match self.note(&mut histories[at], answer) {
                     Next::Done => {}
                     Next::FollowingNumber => asked.push(at),
@@ -119,6 +131,20 @@ impl Inquirer<'_> {
                     }
                 }
             }
+        }
+    }
+
+    /// Returns what the statement says in place of a silent back end.
+    fn stated_answer(&self, history: &Purse) -> Option<OrderAnswer> {
+        let OrderQuestion { user_id, number, .. } = self.question(history);
+        // The first run may accept a loss for other reasons. Before the deadline, no statement is complete.
+        let is_vouched = self.accepts_silence && !self.restored.is_behind() && self.inquiry.is_past_deadline;
+        let next_stated = self.stated.get(&user_id).and_then(|results| results.range(number..).next());
+        match next_stated {
+            Some((stated, _)) if *stated != number => None,
+            Some((_, paid)) if paid.is_zero() => Some(OrderAnswer::Refused),
+            Some((_, paid)) => Some(OrderAnswer::Paid(*paid)),
+            None => (is_vouched && !self.stated.is_empty()).then_some(OrderAnswer::Absent),
         }
     }
 
@@ -150,10 +176,14 @@ impl Inquirer<'_> {
             OrderAnswer::Absent => return Next::Done,
             OrderAnswer::Unknown(why) => return Next::Again(why),
         };
+        let is_stopped = history.note_kind() == Some(NoteKind::Stopped);
         let order = self.open_order(history);
+        // An order of the restored cluster pays for later wins too, so it must not count as the lost cluster's.
+        let is_as_ordered = !is_stopped && paid.is_none_or(|paid| paid == order.amount);
+        let restored_ms = self.restored.restored_ms;
         order.state = state;
         order.amount = paid.unwrap_or(order.amount);
-        order.concluded_ms = Some(self.restored.restored_ms);
+        order.concluded_ms = Some(if is_as_ordered { restored_ms.max(order.made_ms) } else { restored_ms });
         Next::FollowingNumber
     }
 

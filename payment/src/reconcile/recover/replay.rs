@@ -50,6 +50,8 @@ pub struct Recovered {
     pub released: Released,
     /// Users whose orders exceed every packet that is known of them, with the difference. Nothing of it is booked.
     pub unexplained: BTreeMap<Login, Fen>,
+    /// True if the back end has to be asked again about some users.
+    pub has_unanswered: bool,
 }
 
 pub struct Replay<'r, 'a> {
@@ -156,6 +158,7 @@ impl<'r, 'a> Replay<'r, 'a> {
             inquiry,
             nodes: parts.nodes,
             restored: parts.restored,
+            stated: parts.stated,
             accepts_silence: parts.accept_loss,
         };
         let mut others: BTreeSet<Login> = self.wins.values().flatten().map(|win| win.row.login()).collect();
@@ -182,12 +185,14 @@ impl<'r, 'a> Replay<'r, 'a> {
 
     async fn inquire(&mut self, inquirer: &Inquirer<'_>, before: Vec<Purse>) -> Result<(), RecoverError> {
         let mut histories = before.clone();
-        inquirer.complete(&mut histories).await?;
+        let is_complete = inquirer.complete(&mut histories).await?;
+        self.recovered.has_unanswered |= !is_complete;
         let stored = stored_purses(self.evidence.kv(), &before).await?;
         let mut found = Vec::new();
         for ((history, before), stored) in histories.into_iter().zip(before).zip(stored) {
             // A payer that had not seen the pause yet may have made the order that was found.
             let is_untouched = stored.is_none_or(|stored| stored.orders == before.orders);
+            self.recovered.has_unanswered |= !is_untouched && self.parts.restored.may_lack_payments(&before);
             if is_untouched && history != before {
                 found.push(history);
             }

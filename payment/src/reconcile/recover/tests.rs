@@ -18,6 +18,7 @@ use world::disk::RealDisk;
 
 use super::*;
 use crate::limits::Limits;
+use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::log::PayoutLog;
 use crate::payout::purse::{Order, OrderState, Purse};
 use crate::payout::release::Releaser;
@@ -33,6 +34,7 @@ const SECOND: usize = 6;
 const THIRD: usize = 9;
 const LATER: usize = 20;
 const SAVED: UnixMs = UnixMs(1_200);
+const RESTORED: UnixMs = UnixMs(1_900);
 
 fn key() -> SigningKey {
     SigningKey::from_bytes([9; 32])
@@ -52,6 +54,8 @@ struct Fixture {
     stated: StatedPayments,
     is_past_deadline: bool,
     accept_loss: bool,
+    /// True after a run that got no answer about some users.
+    is_repeat: bool,
 }
 
 #[async_trait]
@@ -87,6 +91,7 @@ impl Fixture {
             stated: StatedPayments::new(),
             is_past_deadline: false,
             accept_loss: false,
+            is_repeat: false,
         }
     }
 
@@ -125,10 +130,12 @@ impl Fixture {
             build: self.new.test.build,
             event: "gala".to_owned(),
             saved_ms: SAVED,
-            restored_ms: UnixMs(1_900),
+            restored_ms: RESTORED,
             took_opens: true,
-            caught_up_ms: None,
+            caught_up_ms: self.is_repeat.then_some(RESTORED),
             is_plan_in_doubt: false,
+            unanswered_since_ms: self.is_repeat.then_some(RESTORED),
+            may_lack_bank_files: false,
         };
         let parts = ReplayParts {
             nodes: self,
@@ -295,4 +302,40 @@ async fn a_banks_results_are_booked_without_a_log_unless_an_earlier_one_is_missi
     fixture.stated.insert(login(1), [(0, Fen::ZERO), (1, amount)].into());
     fixture.catch_up().await.expect("caught up");
     assert_eq!(fixture.purse(1).await.sums().paid, amount);
+}
+
+/// Returns a fixture past the deadline, whose first run got no answer about a user with three packets.
+async fn unanswered() -> Fixture {
+    let mut fixture = Fixture::released(&[(1, FIRST), (1, SECOND), (1, THIRD)]).await;
+    fixture.silent = [login(1)].into();
+    assert!(fixture.catch_up().await.expect("caught up").has_unanswered);
+    fixture.is_repeat = true;
+    fixture.is_past_deadline = true;
+    fixture
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_finds_the_payments_behind_an_unanswered_order() {
+    let mut fixture = Box::pin(unanswered()).await;
+    let id = fixture.purse(1).await.id().order(0);
+    let conclusion = Conclusion::Paid(fixture.worth(&[FIRST]));
+    let by_payer = PurseCommand::Conclude { id, conclusion, at: RESTORED.plus(settings::DAY) };
+    store::execute(&fixture.new.kv, &[by_payer]).await.remove(0).expect("concluded");
+    fixture.silent.clear();
+    fixture.pay(1, 1, &[SECOND]);
+    assert_eq!(fixture.catch_up().await.expect("repeated"), Recovered::default());
+    assert_eq!(fixture.purse(1).await.sums().owed, fixture.worth(&[THIRD]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_answers_for_a_silent_back_end_once_treasurers_accept_it_as_complete() {
+    let mut fixture = Box::pin(unanswered()).await;
+    let results = [(0, fixture.worth(&[FIRST])), (1, fixture.worth(&[SECOND]))];
+    fixture.stated.insert(login(1), results.into());
+    assert!(matches!(fixture.catch_up().await, Err(RecoverError::Unanswered { .. })));
+    fixture.accept_loss = true;
+    assert_eq!(fixture.catch_up().await.expect("repeated"), Recovered::default());
+    let sums = fixture.purse(1).await.sums();
+    assert_eq!(sums.paid, fixture.worth(&[FIRST, SECOND]));
+    assert_eq!(sums.owed, fixture.worth(&[THIRD]));
 }

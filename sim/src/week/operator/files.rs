@@ -222,6 +222,7 @@ impl Operator {
         if hasty.is_err() {
             self.book_open_orders(number).await?;
         }
+        self.catch_up_unanswered(number).await?;
         self.import(number).await?;
         if mandate.terms().backend == Backend::File || self.chance.random_ratio(1, 2) {
             self.export(number).await?;

@@ -228,7 +228,7 @@ impl Operator {
         Ok((!healed.is_empty()).then(|| format!("{} payees", healed.len())))
     }
 
-    async fn revise(&self, number: usize, revision: &Revision) -> Result<()> {
+    pub(super) async fn revise(&self, number: usize, revision: &Revision) -> Result<()> {
         let treasury = self.treasury(self.dir(number))?;
         self.command(async |connected| treasury.revise(connected, revision, REASON).await.map(drop)).await
     }

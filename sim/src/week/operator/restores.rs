@@ -6,9 +6,13 @@ use std::sync::Arc;
 use admin::error::{Context, ErrorKind, Result};
 use admin::event::amend;
 use admin::money::catch_up::{Account, CatchUpOptions, catch_up};
+use admin::money::release::Revision;
 use bytes::Bytes;
 use node::cluster::snapshot::{self, NewDisk};
 use node::process::storage::Storage;
+use payment::reconcile::statement::StatedPayments;
+use payment::restored;
+use ticket::money::Fen;
 use ticket::user::Login;
 use tokio::sync::mpsc;
 use world::disk::Disk;
@@ -17,6 +21,7 @@ use world::mutant::{Mutant, armed};
 use super::events::{backup, folder};
 use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
 use crate::env::time;
+use crate::history::week::PaidBy;
 use crate::host::node::DATA_DIR;
 use crate::week::outside::{Trouble, now};
 
@@ -131,6 +136,10 @@ impl Operator {
         let mut options = CatchUpOptions { reason: REASON.to_owned(), ..CatchUpOptions::default() };
         loop {
             match self.command(async |connected| catch_up(connected, &treasury, &options).await).await {
+                // The wallet moved while this event was deleted.
+                Err(failure) if failure.message.contains("`hongbao payout readdress` if") => {
+                    self.revise(number, &Revision::Addresses(Vec::new())).await?;
+                }
                 Err(refusal)
                     if lacks_records && !options.accept_loss && refusal.message.contains("--accept-loss") =>
                 {
@@ -140,6 +149,36 @@ impl Operator {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Repeats `money catch-up` with the wallet's statement, if the wallet was silent about some users.
+    pub(super) async fn catch_up_unanswered(&self, number: usize) -> Result<()> {
+        let build = self.dir(number).manifest.build;
+        let treasury = self.treasury(self.dir(number))?;
+        let kv = &*treasury.money().sources().kv;
+        let record = self
+            .command(async |_| {
+                restored::read(kv, build).await.context(ErrorKind::Unavailable, "reading the restore")
+            })
+            .await?;
+        if record.is_none_or(|record| !record.awaits_back_end()) {
+            return Ok(());
+        }
+        let mut stated = StatedPayments::new();
+        let payments = self.outside().history.payments.clone();
+        for paid in
+            payments.iter().filter(|paid| paid.by == PaidBy::Wallet && paid.id.purse.tag == build.tag())
+        {
+            stated.entry(paid.payee).or_default().insert(paid.id.number, Fen::new(paid.fen));
+        }
+        let options = CatchUpOptions {
+            statement: Some(stated),
+            reason: REASON.to_owned(),
+            ..CatchUpOptions::default()
+        };
+        self.command(async |connected| catch_up(connected, &treasury, &options).await).await?;
+        self.shared.state.happened("catch-up-repeated");
+        self.resume(number).await.map(drop)
     }
 
     pub(super) async fn lose_build(&mut self, number: usize) -> Done {

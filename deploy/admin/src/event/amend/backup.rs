@@ -61,6 +61,32 @@ pub fn verify_backup<'a>(backup: &'a [u8], edition: Edition, signer: &VerifyingK
     Ok(sealed)
 }
 
+/// Encrypts and signs files, which are given by name and in base64.
+fn seal(
+    content: &BTreeMap<String, String>,
+    edition: Edition,
+    secret: &BuildSecret,
+    key: &SigningKey,
+) -> Result<Bytes> {
+    let content = serde_json::to_vec(content).context(ErrorKind::Other, "packing the backup")?;
+    let sealed = secret.seal_backup(content);
+    let signature = key.sign(DOMAIN, &signed_text(edition, &sealed));
+    Ok([signature.0.as_slice(), sealed.as_slice()].concat().into())
+}
+
+fn open(sealed: &[u8], secret: &BuildSecret) -> Result<BTreeMap<String, Vec<u8>>> {
+    let content = secret.open_backup(sealed);
+    let content = content.context(ErrorKind::Unverified, "keys/build.key does not open the backup")?;
+    let doing = "reading the backup";
+    let encoded: BTreeMap<String, String> =
+        serde_json::from_slice(&content).context(ErrorKind::Unverified, doing)?;
+    let mut files = BTreeMap::new();
+    for (name, text) in encoded {
+        files.insert(name, BASE64.decode(text.as_bytes()).context(ErrorKind::Unverified, doing)?);
+    }
+    Ok(files)
+}
+
 impl BuildDir {
     /// Returns the signed and encrypted side files of this directory.
     pub(crate) fn pack_backup(&self) -> Result<Bytes> {
@@ -83,25 +109,13 @@ impl BuildDir {
                 ),
             }
         }
-        let content = serde_json::to_vec(&content).context(ErrorKind::Other, "packing the backup")?;
-        let sealed = self.build_secret()?.seal_backup(content);
-        let signature = self.finance_key()?.sign(DOMAIN, &signed_text(self.manifest.edition(), &sealed));
-        Ok([signature.0.as_slice(), sealed.as_slice()].concat().into())
+        seal(&content, self.manifest.edition(), &self.build_secret()?, &self.finance_key()?)
     }
 
     /// Returns the files in the backup of another edition of this build, by name.
     pub(super) fn unpack_backup(&self, backup: &[u8], edition: Edition) -> Result<BTreeMap<String, Vec<u8>>> {
         let sealed = verify_backup(backup, edition, &self.signer)?;
-        let content = self.build_secret()?.open_backup(sealed);
-        let content = content.context(ErrorKind::Unverified, "keys/build.key does not open the backup")?;
-        let doing = "reading the backup";
-        let encoded: BTreeMap<String, String> =
-            serde_json::from_slice(&content).context(ErrorKind::Unverified, doing)?;
-        let mut files = BTreeMap::new();
-        for (name, text) in encoded {
-            files.insert(name, BASE64.decode(text.as_bytes()).context(ErrorKind::Unverified, doing)?);
-        }
-        Ok(files)
+        open(sealed, &self.build_secret()?)
     }
 
     fn build_secret(&self) -> Result<BuildSecret> {
@@ -112,5 +126,30 @@ impl BuildDir {
     pub(super) fn finance_key(&self) -> Result<SigningKey> {
         let key = SigningKey::load(&*self.disk, &self.path.join("keys/sign.key"));
         key.context(ErrorKind::Denied, "reading the build's keys")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ticket::edition::AmendmentId;
+    use ticket::id::BuildId;
+
+    use super::*;
+
+    /// A backup of format 1, computed from the drawn layouts with Python's `cryptography` and `blake3`.
+    const SAMPLE: &str = "lDB71ZpWWC9k0lsSanpf5kMJUL/Z06GCKyQIJi/QAdqEMf/5kT+KGvY7hk5wEV+EyQqRigxngdZSjLtV0sbMCAGRXg13\
+                          2/Kk1zJc+8CSoNq5J4KWnuDMSq4a0Ru+54fWk6oBm6Hv6qSZUBL5GSV2qk6Drjj6ydP+VaxCMlRo8tKKI/HPCkWB0Edu";
+
+    #[test]
+    fn the_bytes_of_a_backup_are_frozen() {
+        let edition = Edition { build: BuildId([7; 16]), amendment: Some(AmendmentId([3; 8])) };
+        let secret = BuildSecret::from_bytes([1; 32]);
+        let key = SigningKey::from_bytes([9; 32]);
+        let sample = BASE64.decode(SAMPLE.as_bytes()).expect("base64");
+        let sealed = verify_backup(&sample, edition, &key.verifying_key()).expect("signed");
+        let files = BTreeMap::from([("budget.csv".to_owned(), b"fen\n".to_vec())]);
+        assert_eq!(open(sealed, &secret).expect("opened"), files);
+        let content = files.into_iter().map(|(name, bytes)| (name, BASE64.encode(&bytes))).collect();
+        assert_eq!(seal(&content, edition, &secret, &key).expect("sealed"), sample);
     }
 }

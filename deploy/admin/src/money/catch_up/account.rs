@@ -99,8 +99,9 @@ impl Account {
 
     /// Describes what this run has booked, for a person and for the journal.
     pub fn changes(&self) -> Vec<String> {
+        let noun = if self.released.packets == 1 { "packet" } else { "packets" };
         vec![
-            format!("released again: {} packets of {} yuan", self.released.packets, self.released.fen),
+            format!("released again: {} {noun} of {} yuan", self.released.packets, self.released.fen),
             format!("booked as paid: {} yuan", self.paid),
             format!("booked as lapsed: {} yuan", self.lapsed),
         ]

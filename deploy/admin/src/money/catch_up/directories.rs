@@ -3,14 +3,45 @@
 //! Invariant: files are only added, and only from directories of the same build and finance key.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
 use payment::reconcile::recover::RecoverError;
 use ticket::journal::{held_chunks, publish_chunk};
 
+use crate::config::Cluster;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
+
+/// The name of every dev cluster, and so of a rehearsal.
+const DEV_CLUSTER: &str = "dev";
+
+/// Refuses a rehearsal the directory of a real event. A real restore would replay what the rehearsal logs there.
+pub fn check_rehearsal(cluster: &Cluster, build: &BuildDir) -> Result<()> {
+    let home = cluster.nodes.first().and_then(|node| node.data_dir.parent());
+    let Some(home) = home.filter(|_| cluster.name == DEV_CLUSTER) else { return Ok(()) };
+    let begun_in = others(build, &[])?.iter().chain([build]).find_map(BuildDir::begun_in);
+    check_copy(begun_in.as_deref(), &build.path, home)
+}
+
+/// Refuses another cluster's directory, unless it lies in `home`, the dev cluster's folder.
+fn check_copy(begun_in: Option<&str>, dir: &Path, home: &Path) -> Result<()> {
+    let Some(real) = begun_in.filter(|name| *name != DEV_CLUSTER) else { return Ok(()) };
+    let resolved = |given: &Path| {
+        let given = Path::new(".").join(given);
+        given.canonicalize().or_else(|_| path::absolute(&given)).unwrap_or(given)
+    };
+    if resolved(dir).starts_with(resolved(home)) {
+        return Ok(());
+    }
+    let message = format!(
+        "{} belongs to cluster {real}, whose next restore would replay what this dev cluster logs there: copy it \
+         into {}, and pass the copy as --build",
+        dir.display(),
+        resolved(home).display()
+    );
+    Err(OpError::new(ErrorKind::Refused, message))
+}
 
 /// Returns the build's directories: this one, those beside it, and the `named` ones.
 pub(super) fn others(build: &BuildDir, named: &[PathBuf]) -> Result<Vec<BuildDir>> {
@@ -53,4 +84,17 @@ fn copy_journals(from: &BuildDir, to: &BuildDir) -> io::Result<()> {
         publish_chunk(&*to.disk, &to.path, *name, &bytes)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rehearsal_gets_only_its_own_copy_of_a_real_directory() {
+        let check = |begun_in, dir: &str| check_copy(begun_in, Path::new(dir), Path::new("rehearsal"));
+        assert_eq!(check(Some("gala"), "build").expect_err("the real one").kind, ErrorKind::Refused);
+        check(Some("gala"), "rehearsal/build").expect("a copy");
+        check(Some(DEV_CLUSTER), "build").expect("a trial");
+    }
 }

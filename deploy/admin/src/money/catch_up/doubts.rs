@@ -131,6 +131,7 @@ impl Survey {
         }
         if accept_loss {
             deed.push_str(", going on without lost records and writing off payments that no packet explains");
+            deed.push_str(", at the company's cost");
         }
         deed
     }
@@ -184,6 +185,8 @@ mod tests {
             took_opens: true,
             caught_up_ms: None,
             is_plan_in_doubt: false,
+            unanswered_since_ms: None,
+            may_lack_bank_files: false,
         };
         for (backend, has_nameless, needs_statement) in
             [(Backend::Wallet, false, false), (Backend::Wallet, true, true), (Backend::File, false, true)]

@@ -90,6 +90,7 @@ impl PayoutSession<'_> {
         seal::check_replaceable(&*self.build.disk, path, &self.build.signer)?;
         let outlook = self.purses.export_outlook(contents.clone()).await;
         let outlook = outlook.map_err(|error| self.failure(error).of_read())?;
+        self.check_bank_files().await?;
         Ok(ExportPlan { path: path.to_owned(), contents, outlook })
     }
 

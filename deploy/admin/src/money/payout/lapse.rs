@@ -16,6 +16,7 @@ impl PayoutSession<'_> {
     pub async fn plan_lapse(&self) -> Result<LapseOutlook> {
         let outlook = self.purses.lapse_outlook().await.map_err(|error| self.failure(error).of_read())?;
         coverage::check_may_lapse(self.last_open, &self.build.manifest.timezone)?;
+        self.check_bank_files().await?;
         Ok(outlook)
     }
 

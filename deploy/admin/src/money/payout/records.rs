@@ -19,6 +19,18 @@ impl PayoutSession<'_> {
         )
     }
 
+    /// Refuses to dispose of money that a bank may have paid after the snapshot.
+    pub(super) async fn check_bank_files(&self) -> Result<()> {
+        if self.purses.awaits_bank_files().await.map_err(|error| self.failure(error).of_read())? {
+            let message = "an earlier version of hongbao kept no log of its exports, so a bank may have paid this money \
+                           after the snapshot.\nRun `hongbao money catch-up --build DIR --statement FILE...` with all \
+                           of the bank's results since then. If no file went to a bank, give it --accept-loss \
+                           --reason WHY instead.";
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(())
+    }
+
     pub(super) async fn is_upgraded(&self) -> Result<bool> {
         self.purses.is_upgraded().await.map_err(|error| self.failure(error).of_read())
     }

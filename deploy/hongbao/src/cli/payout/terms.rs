@@ -3,6 +3,7 @@
 //! Not here: which revisions are allowed (`admin::money::release`).
 
 use admin::error::Result;
+use admin::money::catch_up::check_rehearsal;
 use admin::money::release::{Revision, RevisionPlan, Treasury};
 use admin::text::{local_time, rfc3339};
 use clap::builder::NonEmptyStringValueParser;
@@ -57,6 +58,7 @@ pub struct TermsOptions {
 pub(super) async fn run(command: TermsCommand, format: Format) -> Result<()> {
     let (TermsCommand::Extend { options, .. } | TermsCommand::Readdress { options, .. }) = &command;
     let (connected, build) = options.place.open()?;
+    check_rehearsal(&connected.cluster, &build)?;
     let treasury = Treasury::connect(&connected, &build).await?;
     let event = &build.manifest.event;
     let zone = &build.manifest.timezone;

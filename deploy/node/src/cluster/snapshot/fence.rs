@@ -86,6 +86,8 @@ fn holds(txn: &Txn<'_>, saved: UnixMs, now: UnixMs) -> io::Result<Vec<Restored>>
         took_opens,
         caught_up_ms: None,
         is_plan_in_doubt: false,
+        unanswered_since_ms: None,
+        may_lack_bank_files: false,
     };
     let mut holds = BTreeMap::new();
     for mandate in read_all::<Mandate>(txn, MANDATE_PREFIX)? {
@@ -99,8 +101,10 @@ fn holds(txn: &Txn<'_>, saved: UnixMs, now: UnixMs) -> io::Result<Vec<Restored>>
         holds.insert(event.build, hold(event.build, event.event.clone(), event.accepts_opens(saved)));
     }
     // The snapshot may be of a cluster that had not caught up itself.
-    for earlier in read_all::<Restored>(txn, RESTORED_PREFIX)?.into_iter().filter(Restored::holds_event) {
-        if let Some(held) = holds.get_mut(&earlier.build) {
+    for earlier in read_all::<Restored>(txn, RESTORED_PREFIX)? {
+        let Some(held) = holds.get_mut(&earlier.build) else { continue };
+        held.unanswered_since_ms = earlier.unanswered_since_ms;
+        if earlier.holds_event() {
             held.saved_ms = earlier.saved_ms;
             held.took_opens |= earlier.took_opens;
         }
@@ -219,11 +223,16 @@ mod tests {
         };
 
         fence(&mut txn, &cluster, UnixMs(150), UnixMs(1_160)).expect("changed");
-        let caught_up = Restored { caught_up_ms: Some(UnixMs(1_200)), ..held(&txn, active.build) };
+        let caught_up = Restored {
+            caught_up_ms: Some(UnixMs(1_200)),
+            unanswered_since_ms: Some(UnixMs(1_160)),
+            ..held(&txn, active.build)
+        };
         unserved::write(&mut txn, at, &[put(restored_key(active.build), &caught_up)]).expect("written");
         fence(&mut txn, &cluster, UnixMs(2_000), UnixMs(3_000)).expect("changed");
         assert!(held(&txn, active.build).is_behind());
         assert_eq!(held(&txn, active.build).saved_ms, UnixMs(2_000));
+        assert_eq!(held(&txn, active.build).unanswered_since_ms, Some(UnixMs(1_160)));
         assert_eq!(held(&txn, past.build).saved_ms, UnixMs(150));
     }
 

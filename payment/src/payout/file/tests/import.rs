@@ -1,15 +1,19 @@
 //! Tests of `payout import`.
 
+use kvsvr::api::Kv;
 use kvsvr::testing::Injector;
+use ticket::control::{FORMAT, encode};
 use ticket::id::BuildId;
 use ticket::money::Fen;
 
 use super::{Released, UNBOUNDED, entry, tally};
+use crate::payout::command::PurseCommand;
 use crate::payout::file::import::{Entry, Problem, is_payee};
 use crate::payout::id::PurseId;
 use crate::payout::purse::OrderState::{Open, Paid, Refused};
 use crate::payout::settings::{Backend, DAY};
-use crate::payout::testing::{START, login, order_id};
+use crate::payout::testing::{BUILD, START, login, order_id};
+use crate::restored::{Restored, restored_key};
 use crate::testing::every_fault;
 
 async fn exported() -> Released {
@@ -135,4 +139,66 @@ fn a_payee_is_recognised_with_or_without_the_exports_apostrophe() {
     assert!(is_payee("'007", &login));
     assert!(!is_payee("7", &login));
     assert!(is_payee("a\nb", &"\u{200b}a\r\nb ".parse().expect("a login")));
+}
+
+/// Stores the record of a restore that has caught up, after `change` has added its doubts.
+async fn note_restore(released: &Released, change: fn(&mut Restored)) {
+    let mut record = Restored {
+        format: FORMAT,
+        build: BUILD,
+        event: "gala".to_owned(),
+        saved_ms: START,
+        restored_ms: START,
+        took_opens: true,
+        caught_up_ms: Some(START),
+        is_plan_in_doubt: false,
+        unanswered_since_ms: None,
+        may_lack_bank_files: false,
+    };
+    change(&mut record);
+    released.scene.kv.put(restored_key(BUILD).as_bytes(), &encode(&record)).await.expect("no faults here");
+}
+
+#[tokio::test]
+async fn a_guessed_order_takes_the_paid_amount_and_its_rest_waits_for_the_back_end() {
+    let mut released = Released::under(Backend::Wallet).await;
+    released.order(1).await;
+    released.pass_deadline(1);
+    let paid = [Entry { paid_ms: Some(START), ..entry(2, 1, Paid, 200) }];
+    assert_eq!(released.import(&paid).await, Err(vec![(2, Problem::OtherAmount(Fen::new(1_002)))]));
+
+    note_restore(&released, |record| record.unanswered_since_ms = Some(START)).await;
+    assert_eq!(released.import(&paid).await.expect("imported").paid, tally(1, 200));
+    released.export(UNBOUNDED).await.expect("exported");
+    released.lapse().await.expect("nothing is due");
+    assert_eq!(released.money().await, [802, 7, 200, 0]);
+
+    note_restore(&released, |_| {}).await;
+    released.export(UNBOUNDED).await.expect("exported");
+    assert_eq!(released.money().await, [0, 809, 200, 0]);
+}
+
+#[tokio::test]
+async fn a_payers_order_may_have_been_paid_with_more_but_not_beyond_the_credits() {
+    let mut released = Released::under(Backend::Wallet).await;
+    let amount = Fen::new(100);
+    released.execute(PurseCommand::Order { id: order_id(1, 0), amount, by_file: false, at: START }).await;
+    released.pass_deadline(1);
+    assert_eq!(
+        released.import(&[entry(2, 1, Paid, 1_003)]).await,
+        Err(vec![(2, Problem::OtherAmount(amount))])
+    );
+    released.import(&[entry(2, 1, Paid, 1_002)]).await.expect("imported");
+    assert_eq!(released.money().await, [7, 0, 1_002, 0]);
+}
+
+#[tokio::test]
+async fn unlogged_bank_files_are_awaited_until_one_is_imported() {
+    let mut released = restored().await;
+    released.now = START.plus(DAY);
+    note_restore(&released, |record| record.may_lack_bank_files = true).await;
+    let mandated = released.mandated(&released.scene.kv).await.expect("a mandate");
+    assert_eq!(mandated.awaits_bank_files().await, Ok(true));
+    released.import(&results()).await.expect("imported");
+    assert_eq!(mandated.awaits_bank_files().await, Ok(false));
 }

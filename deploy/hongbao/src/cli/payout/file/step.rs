@@ -78,5 +78,6 @@ pub(super) fn left_out(held: &Held, why: &str) -> Vec<String> {
     lines
 }
 
-pub(super) const STOPPED: &str = "whose purses are unsigned or stopped; see `hongbao payout show`";
+pub(super) const STOPPED: &str = "whose purses are unsigned or stopped; see `hongbao payout show` or, after \
+                                  a restore, repeat `hongbao money catch-up`";
 pub(super) const DRY_RUN: &str = "dry run: nothing was changed";
