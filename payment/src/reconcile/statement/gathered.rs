@@ -171,8 +171,13 @@ impl FileReader<'_> {
         let Statement { build, prefix, movements, lookalikes, figures, payees, .. } = &mut *self.statement;
         match reference {
             Reference::Order(id) if id.purse.tag == build.tag() => {
-                let login = payee.as_ref().and_then(|payee| payee.parse::<Login>().ok());
-                let login = login.filter(|login| PurseId::of(*build, login) == id.purse);
+                let holder = |text: &str| {
+                    text.parse::<Login>().ok().filter(|login| PurseId::of(*build, login) == id.purse)
+                };
+                // An export puts an apostrophe before an id that a spreadsheet would change.
+                let login = payee
+                    .as_deref()
+                    .and_then(|text| holder(text).or_else(|| holder(text.strip_prefix('\'')?)));
                 if let Some((payees, login)) = payees.as_mut().zip(login) {
                     payees.insert(id.purse, login);
                 }

@@ -423,3 +423,11 @@ fn a_user_has_received_an_order_that_came_back_and_was_paid_again() {
     assert_eq!(received(&[&[500], &[500, -500]]), 0);
     assert_eq!(received(&[&[500, 500]]), 500);
 }
+
+#[test]
+fn a_payee_behind_an_exports_apostrophe_is_named() {
+    let mut statement = Statement::keeping_payees(BUILD);
+    statement.file("orders.csv".into()).add(Line { payee: Some(format!("'{}", login(1))), ..line(1, 5) });
+    let (payments, _) = statement.payments_by_user();
+    assert!(payments.contains_key(&login(1)));
+}
