@@ -84,6 +84,17 @@ fn voting_groups(report: &NodeReport, reports: &[&NodeReport]) -> Vec<GroupId> {
     report.groups.iter().filter(runs).filter(counts).map(|group| GroupId(group.group)).collect()
 }
 
+/// Says how to regain the majority if fewer than two zones vote and some first voters are `silent`.
+pub fn majority_warning(zones: &Judgements, silent: &[NodeId]) -> Option<String> {
+    let voting = zones.values().filter(|zone| zone.can(Duty::Vote)).count();
+    if voting >= 2 || silent.is_empty() {
+        return None;
+    }
+    let names: Vec<String> = silent.iter().map(NodeId::to_string).collect();
+    let why = "no majority of the voters is in touch, and no zone can serve without one";
+    Some(format!("{why}: start or reconnect {}", names.join(" or ")))
+}
+
 /// The command that an operator should give for a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {

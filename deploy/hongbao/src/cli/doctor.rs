@@ -43,8 +43,8 @@ use world::text::grouped;
 use world::{Clock, NodeId, UnixMs};
 
 use super::status::{
-    FIRST_RELEASE, WARN_DAYS, certificate_warning, judge_zones, payer_warning, payout_warnings,
-    problem_sentence, rule_warnings, zone_warning,
+    FIRST_RELEASE, WARN_DAYS, certificate_warning, judge_zones, majority_warning, payer_warning,
+    payout_warnings, problem_sentence, restore_warnings, rule_warnings, zone_warning,
 };
 
 /// Time that a node may take to measure its disk.
@@ -115,8 +115,11 @@ impl Checks {
 
 /// Returns the findings of `judge`, each with the name of its node.
 fn of_nodes<T>(nodes: &[(NodeId, T)], judge: impl Fn(&T) -> Option<Finding>) -> Vec<Finding> {
-    let named =
-        |(node, it): &(NodeId, T)| judge(it).map(|(verdict, what)| (verdict, format!("{node}: {what}")));
+    let named = |(node, it): &(NodeId, T)| {
+        let (verdict, what) = judge(it)?;
+        let is_named = what.starts_with(&format!("{node} ("));
+        Some((verdict, if is_named { what } else { format!("{node}: {what}") }))
+    };
     nodes.iter().filter_map(named).collect()
 }
 
@@ -143,8 +146,9 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     let answers = connected.reports(&cluster.nodes).await;
     checks.add("nodes", "all nodes are serving", of_nodes(&answers, idle));
     let zones = judge_zones(&connected, &answers).await;
+    let majority = majority_warning(&connected, &answers, &zones);
     let reports = answered(answers);
-    check_zones(&mut checks, &zones, &reports);
+    check_zones(&mut checks, &zones, majority, &reports);
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
         check_reports(&mut checks, &reports, own, now);
@@ -176,9 +180,15 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         .unless(failed.is_empty(), || format!("not ready for an event: {}", failed.join(", ")))
 }
 
-fn check_zones(checks: &mut Checks, zones: &Judgements, reports: &[(NodeId, NodeReport)]) {
+fn check_zones(
+    checks: &mut Checks,
+    zones: &Judgements,
+    majority: Option<String>,
+    reports: &[(NodeId, NodeReport)],
+) {
     let unwell = zones.iter().filter(|(_, judgement)| judgement.health != ZoneHealth::Serving);
     let unwell = unwell.map(|(zone, judgement)| (Verdict::Fail, format!("zone {zone} is {judgement}")));
+    let unwell = unwell.chain(majority.map(|what| (Verdict::Fail, what)));
     let orders = of_nodes(reports, |it| zone_warning(it).map(warning));
     checks.add("zones", "all zones are serving, and none is failed over or drained", unwell.chain(orders));
 }
@@ -369,16 +379,8 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
         Ok(Vec::from_iter((0 < dead).then(what)))
     };
     checks.add_asked("queue", "the queue has no dead letters", dead.await);
-    let behind = async {
-        let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-        let restored = payment::restored::read_all(&kv).await?;
-        let cure = "run `hongbao money catch-up` with its newest build directory";
-        let behind = restored.iter().filter(|restored| restored.is_behind());
-        Ok(behind
-            .map(|it| warning(format!("{} was restored and has not caught up: {cure}", it.event)))
-            .collect())
-    };
-    checks.add_asked("restore", "no event has to catch up after a restore", behind.await);
+    let behind = restore_warnings(connected).await.map(|found| found.into_iter().map(warning).collect());
+    checks.add_asked("restore", "no event has to catch up after a restore", behind);
     let lacks = async {
         let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
         let (_, lacks) = super::resource::held(connected, &record, false).await;

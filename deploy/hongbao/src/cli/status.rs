@@ -78,8 +78,16 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
         }
         notes += &payout_lines(&connected).await;
     }
+    let has_quorum = zones.values().any(|zone| zone.can(Duty::Vote));
+    if format == Format::Table && has_quorum {
+        // Nodes that were restored from before an amendment serve only after catching up.
+        if let Ok(Ok(behind)) = tokio::time::timeout(EVENT_WITHIN, restore_warnings(&connected)).await {
+            notes.extend(behind.iter().map(|what| format!("\nwarning: {what}")));
+        }
+    }
     if format == Format::Table && !idle.is_empty() {
         notes.extend(zones.iter().map(|(zone, judgement)| format!("\nZone {zone} is {judgement}.")));
+        notes.extend(majority_warning(&connected, &answers, &zones).map(|what| format!("\nproblem: {what}")));
         let mut problems = zone_problems(&connected, &answers, target.options()).await;
         if zones.values().all(|zone| zone.health != ZoneHealth::Lost) {
             problems.retain(|problem| problem.kind != "zone_lost");
@@ -105,6 +113,29 @@ pub(super) async fn judge_zones(connected: &Connected, answers: &[(NodeId, Answe
     let asked = connected.call_any::<ZonesReport>(is_down, Method::GET, "/v1/zones", Bytes::new());
     let report = tokio::time::timeout(ZONES_WITHIN, asked).await.ok().and_then(Result::ok);
     report.and_then(|report| report.judgements()).unwrap_or(own)
+}
+
+/// Names the first voters that would bring back a lost majority; `None` also if no node answers at all.
+pub(super) fn majority_warning(
+    connected: &Connected,
+    answers: &[(NodeId, Answer)],
+    zones: &Judgements,
+) -> Option<String> {
+    if answers.iter().all(|(_, answer)| answer.is_err()) {
+        return None;
+    }
+    let is_silent = |voter: &NodeId| answers.iter().any(|(node, answer)| node == voter && answer.is_err());
+    let voters = connected.cluster.voters().into_iter().map(|(node, _)| node);
+    health::majority_warning(zones, &voters.filter(is_silent).collect::<Vec<_>>())
+}
+
+/// Describes the events that have not caught up after a restore.
+pub(super) async fn restore_warnings(connected: &Connected) -> Result<Vec<String>> {
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    let restored = payment::restored::read_all(&kv).await?;
+    let fix = "run `hongbao money catch-up` with its newest build directory";
+    let behind = restored.iter().filter(|restored| restored.is_behind());
+    Ok(behind.map(|it| format!("{} was restored and has not caught up: {fix}", it.event)).collect())
 }
 
 /// Returns the console's advice about whole zones.

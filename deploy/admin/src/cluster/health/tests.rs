@@ -76,6 +76,14 @@ fn a_zone_is_judged_by_what_its_remaining_nodes_can_do() {
 }
 
 #[test]
+fn a_lost_majority_is_named_before_the_last_voter_notices_it() {
+    let silent: [NodeId; 2] = ["a1", "b1"].map(|name| name.parse().expect("a node"));
+    let warning = majority_warning(&without("a1 b"), &silent).expect("only c votes");
+    assert!(warning.ends_with("start or reconnect a1 or b1"), "{warning}");
+    assert_eq!(majority_warning(&without("a2 b"), &silent[1..]), None);
+}
+
+#[test]
 fn a_node_that_waits_for_files_still_votes() {
     assert_eq!(zone_a(&judge_changed(|reports| reports[0].serving = false)), "serving without a1");
 }
