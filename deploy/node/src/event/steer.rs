@@ -313,10 +313,14 @@ pub fn index_of(event: &EventRecord, id: &str) -> Result<usize> {
 
 fn not_over<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a mut SlotWindow> {
     let index = index_of(event, id)?;
+    let fix = match movable(event, id, now) {
+        Ok(_) => format!("if it was missed, use `hongbao slot move {id}`"),
+        Err(_) => "it cannot run again, but `hongbao plan amend` can add a slot".to_owned(),
+    };
     let window = &mut event.slots[index];
     ErrorKind::Refused.unless(now < window.end_ms, || {
         let since = local_time(window.end_ms, &event.timezone);
-        format!("slot {id} has been over since {since}; if it was missed, use `hongbao slot move {id}`")
+        format!("slot {id} has been over since {since}; {fix}")
     })?;
     Ok(window)
 }

@@ -283,6 +283,9 @@ fn a_missed_slot_runs_again_unless_it_was_ended_for_good() {
         let failure = again(&event).expect_err("packets may be out that nobody knows of");
         assert_eq!(failure.kind, ErrorKind::Refused, "{failure}");
         assert!(failure.message.contains("cannot run again"), "{failure}");
+        let extend = Step::ExtendSlot { slot: "s".to_owned(), end_ms: UnixMs(290) };
+        let failure = taken(&event, extend, 250).expect_err("it is over");
+        assert!(failure.message.contains("plan amend"), "{failure}");
     }
 }
 
