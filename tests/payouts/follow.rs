@@ -68,6 +68,22 @@ fn one_approval_pays_winners_through_a_restart_of_the_follower_and_the_loss_of_a
 }
 
 #[test]
+fn a_running_follower_pays_the_winners_of_a_node_that_joins() {
+    let mut cluster = DevCluster::up();
+    appoint(&cluster, "ada");
+    let build = cluster.build("gala", &[]);
+    cluster.begin(&build, 600);
+    let follow = format!("reconcile run --follow --ceiling 100 --build {}", path(&build));
+    let _follower = Background::start(&mut typed(&cluster, "ada", &follow));
+    await_balance(&cluster, 1, cluster.win_and_open("a1", "a1", &cluster.user(1)).fen);
+
+    cluster.add_node(&format!("a2 --build {}", path(&build)));
+    cluster.types("deploy push --build BUILD", &build).expect(0);
+    eventually("a2 serves", || (cluster.run("status").code == 0).then_some(()));
+    await_balance(&cluster, 2, cluster.win_and_open("a2", "b1", &cluster.user(2)).fen);
+}
+
+#[test]
 fn credited_money_is_paid_only_after_its_release_which_fixes_the_deadline() {
     let cluster = DevCluster::up();
     let build = cluster.build("gala", &[]);

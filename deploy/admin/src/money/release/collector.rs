@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::select_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use http::Method;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
@@ -23,8 +24,9 @@ use ticket::claims::Owner;
 use ticket::journal::{ChunkName, held_chunks, open_chunk, publish_chunk};
 use ticket::sign::VerifyingKey;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::cluster::discovery::discover;
 use crate::config::Node;
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, OpError, Result};
@@ -42,7 +44,8 @@ const LIST_AFTER_FAILURE: Duration = Duration::from_secs(2);
 const LIST_EVERY_MAX: Duration = Duration::from_secs(120);
 
 pub(super) struct Collector<'a> {
-    connected: &'a Connected,
+    /// A client for the nodes as they were last learned.
+    connected: Mutex<Arc<Connected>>,
     kv: &'a dyn Kv,
     build: &'a BuildDir,
     state: Mutex<State>,
@@ -64,14 +67,19 @@ type Cursors = BTreeMap<Owner, Option<u32>>;
 
 impl<'a> Collector<'a> {
     /// Creates a collector that first hands out the chunks in the build directory.
-    pub fn open(connected: &'a Connected, kv: &'a dyn Kv, build: &'a BuildDir) -> Result<Collector<'a>> {
+    pub fn open(connected: &Connected, kv: &'a dyn Kv, build: &'a BuildDir) -> Result<Collector<'a>> {
         let held =
             held_chunks(&*build.disk, &build.path).context(ErrorKind::Other, "listing the journals")?;
         let mut new: Vec<ChunkName> = held.iter().copied().collect();
         // Roughly the order in which they were written.
         new.sort_by_key(|name| (name.issuer.boot_epoch, name.number));
         let state = State { new, held, ..State::default() };
-        Ok(Collector { connected, kv, build, state: Mutex::new(state) })
+        let connected = Arc::new(connected.with_nodes(connected.cluster.nodes.clone()));
+        Ok(Collector { connected: Mutex::new(connected), kv, build, state: Mutex::new(state) })
+    }
+
+    fn connected(&self) -> Arc<Connected> {
+        Arc::clone(&self.connected.lock())
     }
 
     /// Returns the chunks that have arrived since the last call.
@@ -81,8 +89,8 @@ impl<'a> Collector<'a> {
 
     /// Keeps collecting. Returns only an error that waiting does not fix.
     pub async fn run(&self) -> OpError {
-        let mut tasks = vec![self.keep_issuers().boxed(), self.keep_listing().boxed()];
-        tasks.extend(self.connected.cluster.nodes.iter().map(|node| self.keep_asking(node).boxed()));
+        let tasks =
+            [self.keep_issuers().boxed(), self.keep_listing().boxed(), self.keep_asking_all().boxed()];
         let (Err(error), ..) = select_all(tasks).await;
         error
     }
@@ -90,7 +98,8 @@ impl<'a> Collector<'a> {
     /// Fetches every chunk that some node lists and the build directory lacks.
     pub async fn fetch_listed(&self) -> Result<()> {
         let held = self.state.lock().held.clone();
-        let mut chunks = Chunks::list(self.connected, self.kv, self.build.manifest.build, held).await?;
+        let connected = self.connected();
+        let mut chunks = Chunks::list(&connected, self.kv, self.build.manifest.build, held).await?;
         while let Some((name, bytes)) = chunks.fetch().await {
             self.store(name, bytes).await?;
         }
@@ -99,18 +108,34 @@ impl<'a> Collector<'a> {
 
     /// Returns the processes that run, and fetches all that is left of the others' journals.
     pub async fn fetch_ended(&self) -> Result<BTreeSet<Owner>> {
-        let running = running_processes(self.connected).await;
+        let running = running_processes(&self.connected()).await;
         self.fetch_listed().await?;
         Ok(running)
     }
 
     async fn keep_issuers(&self) -> Result<Infallible> {
+        let mut looked_up = BTreeSet::new();
         loop {
             // The follower reports a KV that does not answer.
             if let Ok(issuers) = issuers(self.kv, self.build.manifest.build).await {
                 self.state.lock().issuers = issuers;
             }
+            self.learn_nodes(&mut looked_up).await;
             sleep(READ_ISSUERS_EVERY).await;
+        }
+    }
+
+    /// Asks the cluster for its nodes, once for each process of an unknown node: that node may also have left.
+    async fn learn_nodes(&self, looked_up: &mut BTreeSet<Owner>) {
+        let known = self.connected();
+        let mut unknown: Vec<Owner> = self.state.lock().issuers.keys().copied().collect();
+        unknown.retain(|issuer| !looked_up.contains(issuer) && known.cluster.node(issuer.node).is_err());
+        if unknown.is_empty() {
+            return;
+        }
+        if let Ok(current) = discover(&known).await {
+            *self.connected.lock() = Arc::new(current);
+            looked_up.extend(unknown);
         }
     }
 
@@ -130,8 +155,24 @@ impl<'a> Collector<'a> {
         }
     }
 
-    async fn keep_asking(&self, node: &Node) -> Result<Infallible> {
-        let mut client = self.connected.client(node);
+    /// Keeps asking every node, also those that join later.
+    async fn keep_asking_all(&self) -> Result<Infallible> {
+        let mut asked = BTreeSet::new();
+        let mut tasks = FuturesUnordered::new();
+        loop {
+            for node in &self.connected().cluster.nodes {
+                if asked.insert(node.id) {
+                    tasks.push(self.keep_asking(node.clone()));
+                }
+            }
+            if let Ok(Some(failure)) = timeout(READ_ISSUERS_EVERY, tasks.next()).await {
+                return failure;
+            }
+        }
+    }
+
+    async fn keep_asking(&self, node: Node) -> Result<Infallible> {
+        let mut client = self.connected().client(&node);
         let mut cursors = Cursors::new();
         loop {
             sleep(ASK_EVERY).await;
