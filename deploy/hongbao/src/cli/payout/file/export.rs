@@ -24,7 +24,7 @@ use ticket::money::Fen;
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 use crate::cli::export::failure;
 
-const NO_ACCOUNT: &str = "who have no name or account in the list of payees; `-o json` names them all";
+const NO_ACCOUNT: &str = "with no name or account in the list of payees; `-o json` names them all";
 const WITH_PAYERS: &str = "whose open orders a payer made and may have paid; conclude those with `hongbao payout close` or `payout import`";
 
 #[derive(Debug, Args)]
