@@ -112,7 +112,7 @@ impl Upgrade {
         let checks = self.cluster.run("doctor -o json").json()["checks"].take();
         let line = |name: &str| list(&checks).iter().find(|line| line["check"] == name).expect("a check");
         assert!(text(&line("versions")["detail"]).contains("it runs 0.2.0"), "{checks}");
-        assert_eq!(line("formats")["verdict"], "ok", "{checks}");
+        assert!(text(&line("formats")["detail"]).contains("it writes purse 1, terms 1 where"), "{checks}");
     }
 
     fn paid_fen(&self) -> u64 {
