@@ -90,7 +90,7 @@ fn leaf() -> impl Strategy<Value = Op> {
     prop_oneof![
         3 => put().prop_map(Op::RequestPut),
         2 => delete().prop_map(Op::RequestDeleteRange),
-        2 => present.prop_map(Op::RequestRange),
+        2 => present.boxed().prop_map(Op::RequestRange),
     ]
 }
 
@@ -115,13 +115,15 @@ pub(super) enum Step {
 
 /// Any step, over few keys and leases, so that they meet.
 pub(super) fn step() -> impl Strategy<Value = Step> {
+    // Without boxes, the generators' state overflows the stack of an unoptimised test.
     prop_oneof![
-        5 => put().prop_map(|request| Step::Command(Command::Put(request))),
+        5 => put().boxed().prop_map(|request| Step::Command(Command::Put(request))),
         2 => delete().prop_map(|request| Step::Command(Command::DeleteRange(request))),
         5 => txn().prop_map(|request| Step::Command(Command::Txn(request))),
         2 => small().prop_map(|revision| Step::Command(Command::Compact(CompactionRequest { revision, physical: false }))),
         3 => lease_command().prop_map(Step::Command),
-        5 => range().prop_map(Step::Read),
+        5 => range().boxed().prop_map(Step::Read),
         1 => Just(Step::Sweep),
     ]
+    .boxed()
 }
