@@ -4,6 +4,7 @@
 //! Invariant: a restore takes nothing out of this history.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use payment::payout::id::{OrderId, PurseId};
 use ticket::id::{BatchId, BuildId, PacketId};
@@ -16,7 +17,15 @@ pub struct WeekHistory {
     /// Payees for whom the back end has failed at some time.
     pub troubled: BTreeSet<Login>,
     pub releases: Vec<SeenRelease>,
+    pub restores: Vec<SeenRestore>,
     pub limits: Option<DailyLimits>,
+}
+
+#[derive(Clone, Debug)]
+pub struct SeenRestore {
+    /// The time from the snapshot until the disks were lost.
+    pub lost_ms: Range<u64>,
+    pub day: u64,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -43,7 +43,15 @@ pub fn is_waiting(history: &WeekHistory, release: &SeenRelease, user: &Login) ->
     let is_of_day = |payment: &Payment| payment.day == release.day && is_in_time(payment);
     let reserved = limits.total * RESERVED_PERCENT / 100;
     let day_has_room = history.paid(is_of_day) + limits.user + reserved <= limits.total;
-    day_has_room && history.paid(|payment| payment.payee == *user && is_of_day(payment)) < limits.user
+    let counts_today =
+        |payment: &Payment| is_of_day(payment) || is_recovered_on(history, payment, release.day);
+    day_has_room && history.paid(|payment| payment.payee == *user && counts_today(payment)) < limits.user
+}
+
+/// Returns true if a restore on this day lost the payment. A wallet does not say when it paid, so payers can keep
+/// the user's limit only by counting it on that day.
+fn is_recovered_on(history: &WeekHistory, payment: &Payment, day: u64) -> bool {
+    history.restores.iter().any(|restore| restore.day == day && restore.lost_ms.contains(&payment.at_ms))
 }
 
 /// Checks the part of I15 that spans events: no user gets more from the wallet on one day than his limit.
@@ -65,7 +73,7 @@ mod tests {
     use ticket::id::BuildId;
 
     use super::*;
-    use crate::history::week::DailyLimits;
+    use crate::history::week::{DailyLimits, SeenRestore};
     use crate::oracle::week_testing::{USER, sound};
 
     #[test]
@@ -84,6 +92,21 @@ mod tests {
         for (total, user, is_excused) in [(9_000, 300, false), (9_000, 200, true), (400, 300, true)] {
             history.limits = Some(DailyLimits { total, user });
             assert_eq!(check(&history).held, is_excused, "limits of {total} and {user}");
+        }
+    }
+
+    #[test]
+    fn a_payment_that_a_restore_lost_excuses_a_delay_on_that_day_only() {
+        let mut history = sound();
+        let Payment { at_ms, day, .. } = history.payments[0];
+        history.limits = Some(DailyLimits { total: 9_000, user: 200 });
+        history.releases[0].healthy.insert(USER, 300);
+        history.releases[0].day = day + 2;
+        for (saved_ms, day, is_excused) in
+            [(at_ms, day + 2, true), (at_ms + 1, day + 2, false), (at_ms, day + 1, false)]
+        {
+            history.restores = vec![SeenRestore { lost_ms: saved_ms..at_ms + 2, day }];
+            assert_eq!(check(&history).held, is_excused, "saved at {saved_ms}, restored on day {day}");
         }
     }
 

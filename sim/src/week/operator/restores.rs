@@ -10,6 +10,7 @@ use admin::money::release::Revision;
 use bytes::Bytes;
 use node::cluster::snapshot::{self, NewDisk};
 use node::process::storage::Storage;
+use payment::payout::settings::day_of;
 use payment::reconcile::statement::StatedPayments;
 use payment::restored;
 use ticket::money::Fen;
@@ -21,7 +22,7 @@ use world::mutant::{Mutant, armed};
 use super::events::{backup, folder};
 use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
 use crate::env::time;
-use crate::history::week::PaidBy;
+use crate::history::week::{PaidBy, SeenRestore};
 use crate::host::node::DATA_DIR;
 use crate::week::outside::{Trouble, now};
 
@@ -71,6 +72,8 @@ impl Operator {
             }
         }
         skip_to(now().plus(HOUR)).await;
+        let restore = SeenRestore { lost_ms: saved.begun_ms..time::elapsed_ms(), day: day_of(now()) };
+        self.outside().history.restores.push(restore);
         self.cluster.id = Some(format!("restored-{}", time::elapsed_ms()));
         self.fill_disks(&saved.file).await?;
         for number in self.before(Phase::Deleted) {
