@@ -39,6 +39,18 @@ fn act_until_won(browser: &mut Browser, act: impl Fn(&mut Browser)) {
     });
 }
 
+/// Checks that the Open button stays where it is when `late_poster.js` lets the poster through.
+fn check_late_poster(browser: &mut Browser, (width, height): (u32, u32)) {
+    let screen = json!({ "width": width, "height": height, "deviceScaleFactor": 2, "mobile": true });
+    browser.call("Emulation.setDeviceMetricsOverride", screen);
+    browser.until(&format!("innerWidth === {width} && card.hidden"));
+    let place = "document.getElementById('open').getBoundingClientRect()";
+    browser.run(&format!("self.placeBefore = {place}, releasePoster()"));
+    browser.until("card.firstChild?.naturalWidth > 0 && card.offsetHeight > 0");
+    let moved = format!("Math.floor(Math.hypot({place}.x - placeBefore.x, {place}.y - placeBefore.y))");
+    assert_eq!(browser.run(&moved), 0, "pixels, at {width} x {height}");
+}
+
 #[test]
 fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile() {
     let port = free_base_port().to_string();
@@ -60,16 +72,17 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     // Browsers close the window when a person insists, and apps bring people here anew.
     browser.run("won.close()");
     act_until_won(&mut browser, |browser| browser.tap("shake"));
+    let late_poster = browser.prepare(include_str!("page/late_poster.js"));
     // A device that has lost the ticket finds it in the list.
-    for lose in ["", "delete kept.ticket"] {
+    for (lose, screen) in [("", (780, 390)), ("delete kept.ticket", (390, 780))] {
         browser.run(&format!("{{ const kept = JSON.parse(localStorage.hongbao); {lose}; localStorage.hongbao = JSON.stringify(kept) }}"));
         browser.call("Page.navigate", json!({ "url": "about:blank" }));
         browser.visit(&pages[0], "en");
         browser.until("won.open");
         assert_eq!(browser.run(kept), won);
+        check_late_poster(&mut browser, screen);
     }
-    // After a reload the poster comes from storage a moment later, and moves the button.
-    browser.until("card.firstChild?.naturalWidth > 0");
+    browser.stop_preparing(late_poster);
     cluster.kill("a1");
     browser.tap("open");
     browser.until("credit.textContent.startsWith('No answer yet')");

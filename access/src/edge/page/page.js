@@ -146,6 +146,7 @@ function showPacket() {
   illustrate('card', client.state);
   fill('amount');
   fill('credit');
+  element('won').classList.add('sealed');
   element('open').hidden = false;
   element('done').hidden = true;
   openDialog();
@@ -166,6 +167,7 @@ async function openPacket() {
     showSituation();
     followPacket(answer.packet_id).then(refreshMoney);
   }
+  element('won').classList.remove('sealed');
   element('open').hidden = true;
   element('done').hidden = false;
   element('done').focus();
