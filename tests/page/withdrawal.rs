@@ -58,6 +58,10 @@ fn a_user_withdraws_inside_wechat_and_sees_the_money_arrive() {
     browser.run("delete self.__wxjs_environment, WeixinJSBridge.canTransfer = false");
     browser.tap("withdraw");
     browser.until("withdrawal.textContent.includes('newest WeChat')");
+    // An answer that is neither yes nor no.
+    browser.run("delete WeixinJSBridge.canTransfer");
+    browser.tap("withdraw");
+    browser.until("withdrawal.textContent.startsWith('WeChat could not ask you')");
     assert!(wechat.requests().is_empty());
     browser.run("WeixinJSBridge.canTransfer = true");
     tap_until_called(&mut browser, 1);

@@ -206,11 +206,13 @@ async function obstacleToConfirming() {
   if (webView.__wxjs_environment === 'miniprogram' || /miniProgram/i.test(navigator.userAgent)) return text.miniProgram;
   if (!webView.WeixinJSBridge) return text.outside;
   if (/WindowsWechat|MacWechat|wxwork/i.test(navigator.userAgent)) return text.oldWeChat;
-  // Only a clear no counts: WeChat may ignore this question from a page that has not called `wx.config`.
+  // Only a clear yes counts, as in WeChat Pay's sample.
   const check = callBridge('checkJsApi', { jsApiList: [TRANSFER] }).then(({ checkResult }) => checkResult);
   const result = await Promise.race([check, sleep(BRIDGE_WITHIN_MS)]);
   // Android answers with JSON text, and iOS with an object.
-  return /false/.test(String(JSON.stringify(result))) ? text.oldWeChat : '';
+  const answer = String(JSON.stringify(result));
+  if (/true/.test(answer)) return '';
+  return /false/.test(answer) ? text.oldWeChat : text.failed;
 }
 
 /**
