@@ -71,6 +71,13 @@ pub(crate) struct TermsFile {
     script_digest: Digest,
 }
 
+impl BuildDir {
+    /// Returns the signed deadline of the payouts; `None` before the first release from this directory.
+    pub fn payout_deadline(&self) -> Result<Option<UnixMs>> {
+        Ok(TermsFile::of(self).pinned()?.map(|pinned| pinned.signed.terms.deadline_ms))
+    }
+}
+
 impl TermsFile {
     pub fn of(dir: &BuildDir) -> TermsFile {
         TermsFile {

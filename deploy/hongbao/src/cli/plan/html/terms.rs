@@ -3,8 +3,10 @@
 //! Invariant: the page has no scripts, loads nothing, and names no sponsor's budget or account.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::BuildDir;
 use admin::text::local_time;
 use clap::Args;
 use plan::Overview;
@@ -13,6 +15,7 @@ use shell::output::{Format, print};
 use shell::planner::verified;
 use ticket::campaign::Prize;
 use ticket::notice::{Notice, Section, paragraphs};
+use world::UnixMs;
 use world::disk::{Disk, RealDisk};
 use world::text::Language;
 
@@ -50,7 +53,13 @@ pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
             missing.join(", ")
         );
     }
-    let published = Published::of(&overview);
+    let deadline = BuildDir::load(Arc::new(RealDisk), &args.dir)?.payout_deadline()?;
+    if deadline.is_none() {
+        eprintln!(
+            "hongbao: the terms name no payout deadline yet: repeat this command once payouts have begun"
+        );
+    }
+    let published = Published::of(&overview, deadline);
     let html = published.to_html()?;
     let Some(out) = &args.out else { return print(format, &published, |_| html.clone()) };
     RealDisk
@@ -62,7 +71,7 @@ pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
 }
 
 impl Published {
-    pub fn of(overview: &Overview) -> Published {
+    pub fn of(overview: &Overview, deadline: Option<UnixMs>) -> Published {
         let manifest = &overview.manifest;
         let campaign = overview.campaign();
         let roster = manifest.roster();
@@ -70,6 +79,10 @@ impl Published {
         let notice = Notice::new(&campaign, &roster, &slots);
         let [zh, en] = [Language::Chinese, Language::English].map(|language| {
             let mut sections = notice.sections(language, &|at| local_time(at, &manifest.timezone));
+            sections.extend(deadline.map(|at| Section {
+                heading: language.pick("Payout deadline", "兑付截止时间").to_owned(),
+                lines: vec![local_time(at, &manifest.timezone)],
+            }));
             let lines = paragraphs(&campaign.brand.rules);
             if !lines.is_empty() {
                 sections.push(Section { heading: language.pick("Rules", "活动规则").to_owned(), lines });

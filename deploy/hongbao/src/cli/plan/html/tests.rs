@@ -153,8 +153,10 @@ fn a_campaign_is_previewed_in_a_frame_that_its_markup_cannot_leave() {
 
 #[test]
 fn the_terms_page_has_both_languages_and_keeps_text_as_text() {
-    let page = terms::Published::of(&campaign()).to_html().unwrap();
+    let deadline = world::UnixMs(1_456_070_400_000);
+    let page = terms::Published::of(&campaign(), Some(deadline)).to_html().unwrap();
     let expected = [
+        "2016-02-22 00:00:00 +08:00",
         "现金红包共 110 个，总额 308.00 元",
         "Packets of 2.00 yuan: 109,",
         "2016-02-07 19:30:00 +08:00",
