@@ -6,6 +6,7 @@
 //!
 //! Not here: connecting to a cluster, and printing.
 
+pub mod amended_terms;
 pub mod bank_results;
 pub mod error;
 mod headers;

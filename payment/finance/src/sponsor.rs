@@ -21,8 +21,9 @@ use ticket::view_counts::ViewCounts;
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
 
-use self::changes::{OwnChange, UsersLoss};
+use self::changes::{OwnChange, UsersLoss, operators_cuts};
 use self::document::{Line, write_page, write_workbook};
+use crate::amended_terms;
 use crate::error::{FinanceError, Result, damaged};
 use crate::source::Source;
 
@@ -47,6 +48,8 @@ pub struct Statement {
     amendments: Vec<OwnChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     taken_from_users: Vec<UsersLoss>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    cut_by_operators: Vec<String>,
     /// True if all of the sponsor's money is paid or goes back, so that no figure will change.
     pub is_final: bool,
     pub files: [PathBuf; 2],
@@ -70,6 +73,8 @@ pub async fn export(
         let mut figures = statement.figures();
         figures.extend(statement.amendments.iter().flat_map(|change| change_lines(change, source)));
         figures.extend(statement.taken_from_users.iter().flat_map(|loss| loss_lines(loss, source)));
+        let cuts = statement.cut_by_operators.iter().cloned();
+        figures.extend(cuts.map(|cut| Line::text("Cut by operators", "不利于用户的运营调整", cut)));
         let [workbook, page] = &statement.files;
         write_workbook(workbook, head.iter().chain(&figures), source.language)?;
         write_page(page, &statement.money.sponsor, &head, &figures)?;
@@ -151,11 +156,13 @@ async fn read(
     let statement = |money: SponsorShares| {
         let id = money.sponsor_id;
         let amendments = OwnChange::all(manifest, id);
+        let cuts = event.map(|event| operators_cuts(manifest, event, id, source.language));
         Statement {
             opened: opened.get(&Some(id)).copied().unwrap_or_default(),
             exposures: exposures(manifest, id, &amendments, views),
             amendments,
             taken_from_users: losses.clone(),
+            cut_by_operators: cuts.unwrap_or_default(),
             is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
             files: ["xlsx", "html"].map(|ending| out.join(file_stem(manifest, id)).with_extension(ending)),
             money,
@@ -191,9 +198,11 @@ fn change_lines(change: &OwnChange, source: &Source) -> Vec<Line> {
         lines.push(planned("planned after", "变更后", after));
     }
     for TermChange { what, after, .. } in &change.terms {
-        let line = match after {
-            Some(term) => Line::text("new terms", "新条款", format!("{what}: {}", term.text)),
-            None => Line::text("removed", "已取消", what.clone()),
+        let name = amended_terms::name(what, source.language);
+        let value = after.as_ref().map(|term| amended_terms::value(what, &term.text, source.language));
+        let line = match value {
+            Some(value) => Line::text("new terms", "新条款", format!("{name}: {value}")),
+            None => Line::text("removed", "已取消", name),
         };
         lines.push(Line { is_part: true, ..line });
     }
@@ -205,7 +214,7 @@ fn loss_lines(loss: &UsersLoss, source: &Source) -> Vec<Line> {
         is_part: true,
         ..Line::text(english, chinese, text.to_owned())
     };
-    let reason = if loss.reason.is_empty() { "none given 未说明" } else { &loss.reason };
+    let reason = if loss.reason.is_empty() { "none recorded 未记录" } else { &loss.reason };
     let mut lines =
         vec![Line::text("Taken from users", "不利于用户的变更", shown_time(source, loss.made_ms))];
     lines.extend(loss.changes.iter().map(|change| part("change", "内容", change)));

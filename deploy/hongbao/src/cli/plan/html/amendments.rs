@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use admin::text::local_time;
+use finance::amended_terms;
 use ticket::amendment::{Amendment, Deposit, PacketChange, Term, TermChange};
 use ticket::manifest::Manifest;
 use ticket::money::yuan;
@@ -91,7 +92,7 @@ fn amendment(number: u32, amendment: &Amendment, manifest: &Manifest, language: 
         language,
     ));
     blocks.extend(cut_table(
-        language.pick(["term", "before", "after"], ["条目（签名原文）", "变更前", "变更后"]),
+        language.pick(["term", "before", "after"], ["条目", "变更前", "变更后"]),
         &terms,
         language,
     ));
@@ -130,10 +131,11 @@ fn term(change: &TermChange, timezone: &str, language: Language) -> [String; 3] 
         let Some(Term { text, during_ms }) = term else { return language.pick("none", "无").to_owned() };
         let during =
             during_ms.map(|ends| ends.map(|at| local_time(at, timezone)).join(language.pick(" to ", " 至 ")));
-        let parts = during.iter().chain([text]).filter(|part| !part.is_empty());
+        let text = amended_terms::value(&change.what, text, language);
+        let parts = during.iter().chain([&text]).filter(|part| !part.is_empty());
         parts.cloned().collect::<Vec<_>>().join(", ")
     };
-    [change.what.clone(), describe(&change.before), describe(&change.after)]
+    [amended_terms::name(&change.what, language), describe(&change.before), describe(&change.after)]
 }
 
 /// Returns a table of the first rows; nothing if there are none.
