@@ -71,6 +71,9 @@ fn a_cut_in_published_prizes_needs_a_reason_that_the_approval_and_the_statements
     people.types("ada", &amend.replace("赞助商撤资", "another")).says(7, &["hongbao approve"]);
     people.types("ada", &amend).expect(0);
     await_terms(&people.cluster, "2,000, worth 4,000.00 yuan");
+    let undo =
+        people.types("ada", &format!("deploy amend --build {} --undo --dry-run", path(&amended))).expect(0);
+    assert!(!undo.out.contains("takes from users"), "it gives the money back: {}", undo.out);
 
     fs::remove_dir_all(&amended).unwrap();
     people
@@ -78,12 +81,16 @@ fn a_cut_in_published_prizes_needs_a_reason_that_the_approval_and_the_statements
         .expect(0);
     hongbao(&["plan", "verify", path(&amended)]).expect(0);
     hongbao(&["plan", "terms", path(&amended)]).says(0, &["青禾茶饮", "现金红包共 2,000 个"]);
+    for step in ["slot skip 第二轮", "sponsor stop 1", "rules set claims_per_user_max=1"] {
+        people.types("ada", &format!("{step} --yes")).says(0, &["takes from users"]);
+    }
     let papers = amended.with_file_name("papers");
     people
         .types("ada", &format!("export statement --build {} --out {}", path(&amended), path(&papers)))
         .expect(0);
     let statement = fs::read_to_string(papers.join("sponsor-1.html")).unwrap();
-    for text in ["A trial", "青禾茶饮", cut, "赞助商撤资"] {
+    let by_operators = ["slot 第二轮 is cancelled", "your packets are withheld", "per event falls to 1"];
+    for text in ["A trial", "青禾茶饮", cut, "赞助商撤资"].into_iter().chain(by_operators) {
         assert!(statement.contains(text), "{text} is not in {statement}");
     }
 }

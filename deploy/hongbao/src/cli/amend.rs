@@ -254,8 +254,9 @@ fn explain(failure: OpError, build: &BuildDir) -> OpError {
 
 fn show_request(build: &BuildDir, undo: bool) -> String {
     let changes = build.manifest.amendment().map(|amendment| &amendment.changes);
-    let changes = changes.map(|changes| diff::show(changes, &build.manifest.timezone)).unwrap_or_default();
-    format!("{}:\n{changes}", if undo { "to be taken back" } else { "to be changed" })
+    let changes = changes.map(|changes| if undo { changes.reversed() } else { changes.clone() });
+    let changes = changes.map(|changes| diff::show(&changes, &build.manifest.timezone)).unwrap_or_default();
+    format!("{}:\n{changes}", if undo { "to be taken back, with this effect" } else { "to be changed" })
 }
 
 /// Plans an amendment into `out`, unless an earlier run of the same command did, and pushes it.

@@ -5,6 +5,7 @@
 //! for confirmation first.
 
 mod limits;
+mod losses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use shell::output::{Format, confirm, print, table};
 use ticket::control::EventRecord;
 use ticket::manifest::Roster;
 use ticket::rules::{STOPPED, sponsor_of, value_text};
+use ticket::user_limits::{LimitKind, UserLimits};
 use world::text::{grouped, printable};
 use world::{NodeId, UnixMs, ZoneId};
 
@@ -243,6 +245,14 @@ pub async fn steer(
         if !what.is_empty() {
             what.extend(caveat);
             what.extend(sponsor_caveats(&connected, &after, &step).await);
+            let now = outcome.report.now_ms;
+            let planned = planned_limits(&connected, &after, &step).await;
+            let mut lost = losses::of_slots(&before.slots, &after.slots, now);
+            // A moved slot takes its rules with it, which makes none of them worse.
+            if matches!(step, Step::SetRules { .. } | Step::PlanRules { .. }) {
+                lost.extend(losses::of_rules(&before.steering.rules, &after.steering.rules, &planned, now));
+            }
+            what.extend(lost.iter().map(|loss| format!("takes from users: {loss}")));
         }
         let event = after.event;
         let version = after.steering.version;
@@ -293,6 +303,17 @@ async fn sponsor_caveats(connected: &Connected, event: &EventRecord, step: &Step
         }
     };
     named.into_iter().map(caveat).collect()
+}
+
+/// Reads the plan's limits if a step sets a limit. Without them, every new limit counts as a lower one.
+async fn planned_limits(connected: &Connected, event: &EventRecord, step: &Step) -> UserLimits {
+    let (Step::SetRules { rules, .. } | Step::PlanRules { rules, .. }) = step else {
+        return UserLimits::default();
+    };
+    if !LimitKind::ALL.iter().any(|kind| rules.contains_key(kind.rule_key())) {
+        return UserLimits::default();
+    }
+    read_roster(connected, event).await.map(|roster| roster.user_limits()).unwrap_or_default()
 }
 
 /// Reads the roster of the plan in force.
