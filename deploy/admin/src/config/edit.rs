@@ -2,12 +2,14 @@
 //!
 //! Invariant: an edited text is returned only if it parses to the old cluster with exactly that change.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 use world::NodeId;
 
 use super::{Cluster, GroupList, Node};
-use crate::error::{Context, ErrorKind, Result};
+use crate::error::{Context, ErrorKind, OpError, Result};
 
 #[derive(Serialize)]
 struct Tables<'a> {
@@ -20,6 +22,47 @@ pub fn with_node(text: &str, node: &Node) -> Result<String> {
         toml::to_string(&Tables { node: [node] }).context(ErrorKind::Invalid, "describing the node")?;
     let edited = format!("{}\n\n{table}", text.trim_end());
     checked(text, edited, |nodes| nodes.push(node.clone()))
+}
+
+/// The places of the office's ports in a text.
+#[derive(Deserialize)]
+struct OfficeTable {
+    office: OfficePorts,
+}
+
+#[derive(Deserialize)]
+struct OfficePorts {
+    ports: BTreeMap<NodeId, Spanned<u16>>,
+}
+
+/// Returns the text in which a node serves the office at this port. `Invalid` if the office is off, or the port is taken.
+pub fn with_office_port(text: &str, id: NodeId, port: u16) -> Result<String> {
+    let mut expected: Cluster = toml::from_str(text).context(ErrorKind::Invalid, "reading cluster.toml")?;
+    let office = expected.office.as_mut().context(ErrorKind::Invalid, "cluster.toml has no [office]")?;
+    office.ports.insert(id, port);
+    expected.check_office().map_err(|problem| OpError::new(ErrorKind::Invalid, problem))?;
+
+    let table: OfficeTable = toml::from_str(text).context(ErrorKind::Invalid, "reading cluster.toml")?;
+    let listed = table.office.ports;
+    let value_end = listed.values().map(|value| value.span().end).max().unwrap_or_default();
+    let line_end = text[value_end..].find(['\r', '\n']).map_or(text.len(), |offset| value_end + offset);
+    // TOML has three ways to write the ports: inline, under a header, and with dotted keys.
+    let mut edits = vec![
+        (value_end..value_end, format!(", {id} = {port}")),
+        (line_end..line_end, format!("\n{id} = {port}")),
+        (line_end..line_end, format!("\nports.{id} = {port}")),
+    ];
+    edits.extend(listed.get(&id).map(|own| (own.span(), port.to_string())));
+    for (place, words) in edits {
+        let mut edited = text.to_owned();
+        edited.replace_range(place, &words);
+        if toml::from_str::<Cluster>(&edited).is_ok_and(|found| found == expected) {
+            return Ok(edited);
+        }
+    }
+    let message =
+        format!("cannot edit cluster.toml: add {id} = {port} to office.ports, and repeat the command");
+    Err(OpError::new(ErrorKind::Invalid, message))
 }
 
 /// Returns the text without the table of a node. `Invalid` if the nodes are not written as tables.
@@ -126,6 +169,20 @@ mod tests {
         let edited =
             with_groups(&listing("[\n  'data 2',\n]"), |_| "data 1-2,queue 0".parse().expect("groups"));
         assert_eq!(edited.expect("edited"), listing(r#"["data 1-2", "queue 0"]"#));
+    }
+
+    #[test]
+    fn a_port_joins_the_office_however_its_table_is_written() {
+        let id = described("b1", "b1").id;
+        for (before, after) in [
+            ("[office]\nports = { a1 = 8443 }\n", "[office]\nports = { a1 = 8443, b1 = 8444 }\n"),
+            ("[office.ports]\na1 = 8443 # staff\n", "[office.ports]\na1 = 8443 # staff\nb1 = 8444\n"),
+            ("[office]\nports.a1 = 8443", "[office]\nports.a1 = 8443\nports.b1 = 8444"),
+            ("[office]\nports.b1 = 1\n", "[office]\nports.b1 = 8444\n"),
+        ] {
+            assert_eq!(with_office_port(&(text() + before), id, 8_444).expect(before), text() + after);
+            with_office_port(&(text() + before), id, 7_000).expect_err("its peers have that port");
+        }
     }
 
     #[test]

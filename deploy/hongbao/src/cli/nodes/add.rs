@@ -87,7 +87,7 @@ impl Add {
         let node = self.describe(cluster, is_dev)?;
         let id = node.id;
         let is_new = cluster.node(id).is_err();
-        let text = if is_new { Some(edit::with_node(&read_file(&dir)?, &node)?) } else { None };
+        let text = if is_new { Some(self.edited(&read_file(&dir)?, cluster, &node)?) } else { None };
         let node = Node { data_dir: dir.path().join(&node.data_dir), ..node };
         let load = |path: &PathBuf| shell::options::newest(&connected, path);
         let builds = self.builds.iter().map(load).collect::<Result<Vec<BuildDir>>>()?;
@@ -165,8 +165,23 @@ impl Add {
         Ok(known.clone())
     }
 
-    /// Describes a node on `host`, with ports that no other node has there.
-    fn place(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Node> {
+    /// Returns the text of cluster.toml with a new node. A control node also serves the office, if that is on.
+    fn edited(&self, text: &str, cluster: &Cluster, node: &Node) -> Result<String> {
+        let text = edit::with_node(text, node)?;
+        if cluster.office.is_some() && node.plays(NodeRole::Control) {
+            let ports = self.ports(cluster, node.id, host_of(node))?;
+            return edit::with_office_port(&text, node.id, ports.office);
+        }
+        if self.choices.iter().any(PortChoice::is_of_office) {
+            let message =
+                "--port names the office, which needs the role control and [office] in cluster.toml";
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        }
+        Ok(text)
+    }
+
+    /// Chooses ports that no other node has on `host`.
+    fn ports(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Ports> {
         // Later nodes are left out, so that a repeated command chooses the same ports.
         let earlier = cluster.nodes.iter().take_while(|node| node.id != id);
         let last_on_host =
@@ -174,9 +189,14 @@ impl Add {
         let next_block = last_on_host.map(|port| port.saturating_add(PORTS_PER_NODE));
         let ports = match self.base_port.or(next_block) {
             Some(base_port) => Ports::block(base_port, 0)?,
-            None => ports_of(voter_of(cluster, id)),
+            None => ports_of(cluster, voter_of(cluster, id)),
         };
-        let node = cluster_dir::node(id, host, ports.with(&self.choices, id));
+        Ok(ports.with(&self.choices, id))
+    }
+
+    /// Describes a node on `host`.
+    fn place(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Node> {
+        let node = cluster_dir::node(id, host, self.ports(cluster, id, host)?);
         let roles = if self.storage { [NodeRole::Voter].into() } else { DEFAULT_ROLES.into() };
         Ok(Node { roles, ..node })
     }
@@ -206,6 +226,9 @@ impl Add {
         if added.node.has_users() {
             steps.push(format!("Add {} to the balancer", added.node.edge));
         }
+        let office = dir.cluster().ok().and_then(|cluster| cluster.office_of(&added.node));
+        steps
+            .extend(office.map(|address| format!("It serves the office: open {address} only to your staff")));
         steps
     }
 }
@@ -234,9 +257,9 @@ fn port_of(address: &str) -> u16 {
     port.expect("the addresses of a valid cluster have ports")
 }
 
-fn ports_of(node: &Node) -> Ports {
+fn ports_of(cluster: &Cluster, node: &Node) -> Ports {
     Ports {
-        office: Ports::DEFAULT.office,
+        office: cluster.office_of(node).as_deref().map_or(Ports::DEFAULT.office, port_of),
         peers: port_of(&node.peers),
         edge: port_of(&node.edge),
         link: node.link.as_deref().map_or(Ports::DEFAULT.link, port_of),
@@ -285,8 +308,12 @@ mod tests {
     }
 
     fn describe(cluster: &Cluster, line: &str) -> Result<Node> {
+        parse(line).describe(cluster, false)
+    }
+
+    fn parse(line: &str) -> Add {
         let words = ["add", "--dir", "gala"].into_iter().chain(line.split(' '));
-        Line::try_parse_from(words).expect("a valid line").add.describe(cluster, false)
+        Line::try_parse_from(words).expect("a valid line").add
     }
 
     #[test]
@@ -311,6 +338,23 @@ mod tests {
             assert_eq!(describe(&cluster, line).expect(line), cluster.nodes[3]);
         }
         assert_eq!(describe(&cluster, "a2=other").expect_err("another host").kind, ErrorKind::Conflict);
+    }
+
+    #[test]
+    fn a_new_control_node_serves_the_office() {
+        let text = toml::to_string(&cluster()).expect("TOML") + "[office.ports]\na1 = 9443\n";
+        let cluster: Cluster = toml::from_str(&text).expect("valid");
+        for (line, expected) in [
+            ("a2=other=control", Some("other:9443")),
+            ("a2=b1=control", Some("b1:7017")),
+            ("a2=other=control --port office=444", Some("other:444")),
+            ("a2=other", None),
+        ] {
+            let node = describe(&cluster, line).expect(line);
+            let edited = parse(line).edited(&text, &cluster, &node).expect(line);
+            let grown: Cluster = toml::from_str(&edited).expect("valid");
+            assert_eq!(grown.office_of(&node).as_deref(), expected, "{line}");
+        }
     }
 
     #[test]
