@@ -1,5 +1,7 @@
 //! People without a shell use the office of a real cluster, in Chromium on a phone's screen.
 
+mod other_site;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -167,7 +169,10 @@ fn marketing_support_and_operators_each_see_what_their_role_allows() {
     add(cluster, "sue", "support");
     add(cluster, "otto", "operator");
 
-    let mut office = Office::open(&link(cluster.run("person invite mia --role marketing")));
+    let invitation = link(cluster.run("person invite mia --role marketing"));
+    let mut office = Office::open(&invitation);
+    other_site::visit(&mut office.browser, &invitation, &token(cluster, "otto"));
+    // The invitation is still unused, and the event still runs.
     let marketing = office.take_token();
     office.enter();
     office.expect("#event-title", "A trial Running");
