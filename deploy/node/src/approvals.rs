@@ -356,7 +356,7 @@ pub(crate) async fn decline(kv: &dyn Kv, id: &str, by: &str, reason: &str, now: 
     }
     let declined = Declined { by: by.to_owned(), reason: reason.chars().take(REASON_CHARS_MAX).collect() };
     let record = Approval { state: ApprovalState::Declined, declined: Some(declined), ..record };
-    if !records::compare_and_set(kv, &key(id), Some(revision), &record, Vec::new()).await? {
+    if !agendas::end(kv, id, revision, &record).await? {
         return Err(contended());
     }
     journal::note([format!("declined for {}: {}", record.asked_by, record.deed)]);

@@ -123,6 +123,9 @@ pub struct Agenda {
     pub switch: Option<String>,
     /// Version of the event at which that step was begun.
     pub switched_at: Option<i64>,
+    /// Digests of the sentences of the other steps that were taken. Their grants end with the agenda.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub taken: Vec<Digest>,
     /// The back end and its identity, as the approver read them.
     pub account: Option<String>,
     /// End of the other steps.

@@ -1,14 +1,18 @@
 //! Turns a step of an approved agenda into an approval of its own, which then lives like any other.
 //!
-//! Invariant: an agenda's activation, amendment or close is tied to one version of the event, so it happens once.
+//! Invariants: an agenda's activation, amendment or close is tied to one version of the event, so it happens once.
+//! The write that ends an agenda early also ends its steps' approvals and grants.
 
 use access::records::{self, Update, Versioned};
 use admin::error::Result;
 use admin::security::people::{Approval, ApprovalState};
-use kvsvr::api::Kv;
+use kvsvr::api::{ControlOp, Kv};
+use payment::payout::mandate::{Mandate, mandate_key};
+use ticket::control::encode;
+use ticket::digest::Digest;
 use world::UnixMs;
 
-use super::{ATTEMPTS_MAX, Deed, Particulars, Permit, all, contended, key, newest, request, spend, store};
+use super::{ATTEMPTS_MAX, Deed, Particulars, Permit, all, contended, key, newest, request, store};
 
 /// Approves `deed` as a step of the agenda `id`, which must cover it. `None` if the agenda has ended meanwhile, or
 /// if this is its switch and that was begun at another version.
@@ -36,17 +40,61 @@ pub(crate) async fn end_those_of(kv: &dyn Kv, person: &str) -> Result<()> {
     for (id, Versioned { record, .. }) in all(kv).await? {
         let has_part = record.asked_by == person || record.approved_by.as_deref() == Some(person);
         if record.agenda.is_some() && has_part {
-            spend(kv, &id).await?;
+            cancel(kv, &id).await?;
         }
     }
     Ok(())
 }
 
+async fn cancel(kv: &dyn Kv, id: &str) -> Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
+        let seen = records::get::<Approval>(kv, &key(id)).await?;
+        let usable =
+            seen.filter(|seen| matches!(seen.record.state, ApprovalState::Approved | ApprovalState::InUse));
+        let Some(Versioned { record, revision }) = usable else { return Ok(()) };
+        if end(kv, id, revision, &Approval { state: ApprovalState::Spent, ..record }).await? {
+            return Ok(());
+        }
+    }
+    Err(contended())
+}
+
+/// Stores a request as `ended`, and takes back what it has allowed as an agenda. Returns false if the request or
+/// the mandate has changed meanwhile.
+pub(super) async fn end(kv: &dyn Kv, id: &str, revision: i64, ended: &Approval) -> Result<bool> {
+    let mut conditions = vec![records::unchanged(key(id), Some(revision))];
+    let mut writes = vec![records::put(key(id), ended)];
+    for (step_id, step) in all(kv).await? {
+        if step.record.step_of.as_deref() == Some(id) && step.record.state == ApprovalState::InUse {
+            writes.push(ControlOp::Delete(key(&step_id).into()));
+        }
+    }
+    // Also without a grant: the new revision stops a step that is on its way.
+    if let Some(agenda) = ended.agenda.as_ref().filter(|agenda| !agenda.taken.is_empty())
+        && let Some(mut mandate) = records::get::<Mandate>(kv, &mandate_key(agenda.build)).await?
+    {
+        mandate.record.grants.retain(|grant| !agenda.taken.contains(&Digest::of(grant.deed.as_bytes())));
+        conditions.push(records::unchanged(mandate_key(agenda.build), Some(mandate.revision)));
+        writes.push(records::put(mandate_key(agenda.build), &mandate.record));
+    }
+    let outcome = records::write(kv, conditions, writes).await?;
+    // An earlier sending may have arrived first.
+    let found = outcome.found.first().and_then(Option::as_ref);
+    Ok(outcome.succeeded || found.is_some_and(|pair| pair.value == encode(ended)))
+}
+
 fn begin_step(seen: Option<Versioned<Approval>>, deed: &Deed) -> Update<Approval, Option<Approval>> {
     let in_use = seen.map(|seen| seen.record).filter(|record| record.state == ApprovalState::InUse);
     let Some(mut record) = in_use else { return Update::Keep(None) };
-    let switching = record.agenda.as_mut().filter(|agenda| agenda.switch.as_ref() == Some(&deed.sentence));
-    let Some(agenda) = switching else { return Update::Keep(Some(record)) };
+    let Some(agenda) = record.agenda.as_mut() else { return Update::Keep(None) };
+    if agenda.switch.as_ref() != Some(&deed.sentence) {
+        let sentence = Digest::of(deed.sentence.as_bytes());
+        if agenda.taken.contains(&sentence) {
+            return Update::Keep(Some(record));
+        }
+        agenda.taken.push(sentence);
+        return Update::write(record.clone(), Some(record));
+    }
     if agenda.switched_at.is_some() {
         let is_same_attempt = agenda.switched_at == deed.end.version();
         return Update::Keep(is_same_attempt.then_some(record));

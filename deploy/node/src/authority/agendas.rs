@@ -195,6 +195,7 @@ impl Judge<'_> {
             certified: self.certified().to_owned(),
             switch: switch.as_ref().map(|switch| switch.sentence.clone()),
             switched_at: None,
+            taken: Vec::new(),
             account: terms.as_ref().map(Terms::account).or_else(|| self.configured_account()),
             until_ms: last_open(first, &manifest, event.as_ref(), self.now).plus(LASTS_FOR),
             steps,

@@ -1,7 +1,7 @@
 //! One approval for several steps: what it covers, for whom, and for how long.
 
 use admin::money::payout::{Payments, PayoutStep};
-use payment::payout::mandate::{Rider, Terms};
+use payment::payout::mandate::{self, Rider, Terms};
 use payment::payout::settings::{Backend, DAY};
 use ticket::manifest::Manifest;
 
@@ -61,6 +61,10 @@ impl Office {
         assert_eq!(self.last_approver().await.as_deref(), Some("bob"));
     }
 
+    async fn has_grant(&self) -> bool {
+        !mandate::read(&*self.kv, BUILD).await.expect("read").expect("a mandate").grants.is_empty()
+    }
+
     fn first_terms(&self, days: u32, wallets: &[&str]) -> Terms {
         let deadline_ms = self.clock.now().plus(DAY * days);
         let identities = wallets.iter().map(|wallet| (*wallet).to_owned()).collect();
@@ -117,7 +121,9 @@ async fn an_agenda_closes_once_and_only_with_its_own_grace() {
 #[tokio::test]
 async fn an_agenda_ends_when_its_approvers_token_is_revoked() {
     let (office, _) = Office::with_agenda(EventState::Closed, &finish()).await;
+    office.send_covered(PAYOUTS, &release(office.first_terms(3, &[IDENTITY]), 500, None, &[])).await;
     people::put(&*office.kv, &PersonRequest { days: 0, ..treasurer("bob") }, NOW).await.expect("revoked");
+    assert!(!office.has_grant().await);
     office.ask(STEP, &office.step(Step::End).await).await;
 }
 
@@ -153,6 +159,27 @@ async fn a_declined_agenda_allows_no_further_step() {
     approvals::approve(&*office.kv, &id, "bob", NOW).await.expect_err("it stays declined");
     office.ask(STEP, &office.step(Step::End).await).await;
     assert!(office.ask(AGENDAS, &finish()).await.contains("bob declined the request: too early"));
+}
+
+#[tokio::test]
+async fn a_decline_ends_the_grant_that_the_agenda_gave() {
+    let (office, id) = Office::with_agenda(EventState::Closed, &finish()).await;
+    let covered = release(office.first_terms(3, &[IDENTITY]), 500, None, &[]);
+    office.send_covered(PAYOUTS, &covered).await;
+    assert!(office.has_grant().await);
+    approvals::decline(&*office.kv, &id, "bob", "", NOW).await.expect("declined");
+    assert!(!office.has_grant().await);
+    office.ask(PAYOUTS, &covered).await;
+}
+
+#[tokio::test]
+async fn a_decline_leaves_a_grant_that_had_its_own_approval() {
+    let (office, id) = Office::with_agenda(EventState::Closed, &finish()).await;
+    let up_to = |ceiling_fen| release(office.first_terms(3, &[IDENTITY]), ceiling_fen, None, &[]);
+    office.send_covered(PAYOUTS, &up_to(500)).await;
+    office.do_together(PAYOUTS, &up_to(501)).await;
+    approvals::decline(&*office.kv, &id, "bob", "", NOW).await.expect("declined");
+    assert!(office.has_grant().await);
 }
 
 #[tokio::test]
@@ -192,7 +219,7 @@ async fn only_a_follower_outlasts_an_amendment() {
 
 #[tokio::test]
 async fn an_agenda_lets_the_books_take_a_credit_without_findings() {
-    let (office, _) = Office::with_agenda(EventState::Closed, &agenda(BUILD, json!(["credit"]))).await;
+    let (office, id) = Office::with_agenda(EventState::Closed, &agenda(BUILD, json!(["credit"]))).await;
     let credit = |accept: &[&str]| {
         let step = json!({ "credit": { "accept": accept, "pending": { "packets": 1, "fen": 7 } } });
         json!({ "build": BUILD, "step": step, "reason": "" })
@@ -201,6 +228,8 @@ async fn an_agenda_lets_the_books_take_a_credit_without_findings() {
     assert_eq!(approvals::credited_builds(&*office.kv, NOW).await.expect("read"), []);
     office.send_covered("POST /v1/money", &credit(&[])).await;
     assert_eq!(approvals::credited_builds(&*office.kv, NOW).await.expect("read"), [BUILD]);
+    approvals::decline(&*office.kv, &id, "bob", "", NOW).await.expect("declined");
+    assert_eq!(approvals::credited_builds(&*office.kv, NOW).await.expect("read"), []);
 }
 
 #[tokio::test]
