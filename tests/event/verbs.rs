@@ -99,8 +99,12 @@ fn dry_runs_refusals_and_repeats_change_nothing() {
         assert_eq!(finished["totals"]["refunded_fen"], 604_000 - won);
     }
     desk.types(LAUNCH).says(7, &["runs only once"]);
-    let namesake = desk.types(&LAUNCH.replace("--build build", "--build next")).expect(0);
-    assert!(namesake.err.contains("has run here before"), "{}", namesake.err);
+    let next = LAUNCH.replace("--build build", "--build next");
+    desk.types(&next).says(4, &["has run here before", "change the event's id"]);
+    assert!(!desk.file("next").exists());
+    let script = fs::read_to_string(desk.file("gala.toml")).unwrap();
+    fs::write(desk.file("gala.toml"), script.replace("gala", "encore")).unwrap();
+    desk.types(&next).expect(0);
     desk.types(&FINISH.replace("--build build", "--build next")).says(4, &["another event's"]);
 }
 
@@ -166,4 +170,74 @@ fn a_finding_stops_the_finish_before_any_money_moves_and_a_killed_finish_pays_on
     assert_eq!(finished["taxes"][0]["tax_fen"], won, "{finished}");
     assert_eq!(desk.cluster.balance("1"), won);
     assert_eq!(desk.cluster.json("event show")["refunded_fen"], 600_000 - won);
+}
+
+#[test]
+fn no_release_cuts_a_followers_delay_short_unless_it_is_told_to() {
+    let desk = Desk::at(DevCluster::up());
+    desk.types(LAUNCH).expect(0);
+    fs::create_dir(desk.file("colleague")).unwrap();
+    run(Command::new("cp").arg("-a").arg(desk.file("build")).arg(desk.file("colleague"))).expect(0);
+    let follower = Background::start(&mut desk.command(&format!("{LAUNCH} --follow --delay 3h")));
+    eventually("the follower has begun", || desk.file("build/payout.json").exists().then_some(()));
+    let won = desk.win(1);
+    drop(follower);
+
+    let second = desk.types("reconcile run --build colleague/build --follow --dry-run -o json").expect(0);
+    assert_eq!(second.json()["delay_ms"], 3 * 3_600_000);
+    let release = "reconcile run --build colleague/build --release";
+    eventually("the release is refused", || desk.types(release).err.contains("waits 3h").then_some(()));
+    let postponed = desk.types(&format!("{FINISH} --grace 0 -o json")).expect(6).json();
+    assert_eq!(postponed["waiting"]["for"], "review");
+    desk.types(release).says(6, &["waits 3h", "--delay 0"]);
+    assert_eq!(desk.cluster.json("payout status")["builds"][0]["released_fen"], 0);
+
+    desk.types(&format!("{release} --delay 0")).expect(0);
+    desk.types(FINISH).says(0, &["is finished"]);
+    assert_eq!(desk.cluster.balance("1"), won);
+}
+
+#[test]
+fn edited_inputs_go_past_an_abandoned_launch_and_an_abandoned_amendment() {
+    let desk = Desk::at(DevCluster::up_without_payouts());
+    let build = "plan build --budget gala.csv --script gala.toml --scheme A --out build";
+    run(Command::new(program()).args(build.split(' ')).current_dir(desk.folder.path())).expect(0);
+    desk.types("deploy push --build build").expect(0);
+    let key = fs::read(desk.file("build/keys/build.key")).unwrap();
+    desk.add_sponsor(2);
+    fs::write(desk.file("build/begun"), "another cluster").unwrap();
+    desk.types(LAUNCH).says(4, &["may have run"]);
+    fs::remove_file(desk.file("build/begun")).unwrap();
+    desk.types(&format!("{LAUNCH} --dry-run")).says(0, &["to build-unused-1"]);
+    assert!(!desk.file("build-unused-1").exists());
+    desk.types(LAUNCH).expect(0);
+    assert_eq!(fs::read(desk.file("build-unused-1/keys/build.key")).unwrap(), key);
+
+    desk.add_sponsor(3);
+    desk.types("plan amend --build build --budget gala.csv --out build-2").expect(0);
+    desk.types("deploy push --build build-2").expect(0);
+    desk.add_sponsor(4);
+    desk.types(AMEND).says(0, &["Back up build-3"]);
+    assert_eq!(desk.cluster.json("event show")["funded_fen"], 606_000);
+}
+
+#[test]
+#[ignore = "long: loses a zone twice, and waits for a review"]
+fn an_event_is_launched_amended_and_finished_while_a_zone_is_down() {
+    let desk = Desk::at(DevCluster::up());
+    desk.cluster.kill("c1");
+    eventually("a launch may go on", || (desk.types(&format!("{LAUNCH} --dry-run")).code == 0).then_some(()));
+    let launched = desk.types(LAUNCH).expect(0);
+    assert!(launched.err.contains("going on without these nodes: c1"), "{}", launched.err);
+    desk.add_sponsor(2);
+    desk.types(AMEND).expect(0);
+
+    let node = Background::start(&mut desk.cluster.serve("c1"));
+    eventually("c1 gets its files", || (!desk.types(AMEND).err.contains("going on without")).then_some(()));
+    eventually("the cluster is whole", || (desk.cluster.run("doctor").code == 0).then_some(()));
+    let won = desk.cluster.win_and_open("a1", "c1", &desk.cluster.user(1)).fen;
+
+    drop(node);
+    desk.types(&format!("{FINISH} --grace 0 --delay 15s")).says(0, &["is finished"]);
+    assert_eq!(desk.cluster.json("event show")["paid_fen"], won);
 }

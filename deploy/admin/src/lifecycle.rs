@@ -3,7 +3,7 @@
 //! ```text
 //!   launch   push -> pages -> health -> review -> approval -> activate -> (follow)
 //!   amend    push -> pages -> review -> approval -> switch
-//!   finish   approval -> close -> grace -> queue -> reconcile -> release -> payouts -> refund -> archive
+//!   finish   approval -> close -> grace -> queue -> delay -> reconcile -> release -> payouts -> refund -> archive
 //! ```
 //! Invariant: a procedure stores no progress of its own. It reads what is done from the cluster and the build
 //! directory, so it can be killed and repeated at any moment, and mixed with the single commands.
@@ -91,6 +91,12 @@ impl Procedure<'_> {
         let pushed = self.build.push_showing(self.connected, &show).await?;
         for warning in copies::judge(&pushed, &self.build.roster)? {
             self.warn(&warning);
+        }
+        let missed = pushed.iter().filter(|copies| copies.problem.is_some());
+        let missed: Vec<String> = missed.map(|copies| copies.node.to_string()).collect();
+        if !missed.is_empty() {
+            let fix = "when they are ready, repeat this command, which then only sends what they lack";
+            self.warn(&format!("going on without these nodes: {}; {fix}", missed.join(", ")));
         }
         Ok(())
     }

@@ -46,6 +46,8 @@ const RECONCILES_MAX: usize = 3;
 pub struct FinishOptions {
     /// The script's by default. For a closed event it counts only if it ends the grace period sooner.
     pub grace_ms: Option<u64>,
+    /// Time for reviews between the last open and the release. The last follower's by default.
+    pub delay: Option<Duration>,
     /// Kinds of findings that the treasurer accepts.
     pub accept: Vec<FindingKind>,
     pub archive: PathBuf,
@@ -62,6 +64,8 @@ pub struct FinishPlan {
     pub closes: bool,
     /// The last moment for opens, if the event is closed now.
     pub opens_until: UnixMs,
+    /// Time for reviews after the last open.
+    pub delay: Duration,
     pub is_refunded: bool,
 }
 
@@ -112,7 +116,8 @@ impl<'a> Procedure<'a> {
             let grace_end = new_grace_end(&event, options.grace_ms, now);
             let opens_until = grace_end.or(event.opens_until_ms).unwrap_or(now);
             let is_refunded = self.money.is_refunded().await?;
-            Ok(FinishPlan { event, now, closes: grace_end.is_some(), opens_until, is_refunded })
+            let delay = self.money.delay(options.delay).await?;
+            Ok(FinishPlan { event, now, closes: grace_end.is_some(), opens_until, delay, is_refunded })
         })
     }
 
@@ -136,7 +141,7 @@ impl<'a> Procedure<'a> {
     fn try_finish(self, options: &'a FinishOptions) -> Pending<'a, FinishOutcome> {
         Box::pin(async move {
             Box::pin(self.approve_and_close(options)).await?;
-            let mut report = match Box::pin(self.reconcile_when_settled(options.patience)).await? {
+            let mut report = match Box::pin(self.reconcile_when_settled(options)).await? {
                 Ok(report) => report,
                 Err(wait) => return Ok(FinishOutcome::Waiting(wait)),
             };
@@ -192,11 +197,15 @@ impl<'a> Procedure<'a> {
         Ok(())
     }
 
-    /// Waits for the grace period and the queue, and reconciles. Returns the wait if that takes too long.
-    async fn reconcile_when_settled(&self, patience: Duration) -> Result<Result<Box<Report>, Wait>> {
+    /// Waits for the grace period, the queue and the reviews, and reconciles. Returns a wait that takes too long.
+    async fn reconcile_when_settled(&self, options: &FinishOptions) -> Result<Result<Box<Report>, Wait>> {
+        let patience = options.patience;
         let mut opens = 0;
         for _ in 0..RECONCILES_MAX {
             if let Some(wait) = self.wait_while(patience, &|| self.unsettled()).await? {
+                return Ok(Err(wait));
+            }
+            if let Some(wait) = Box::pin(self.await_review(options)).await? {
                 return Ok(Err(wait));
             }
             self.await_follower(patience.min(FOLLOWER_ENDS_WITHIN)).await?;
@@ -210,6 +219,21 @@ impl<'a> Procedure<'a> {
             opens = report.outstanding.ready;
         }
         Ok(Err(Wait::Queue { opens }))
+    }
+
+    /// Waits until the last packet has had its time for a review. Returns the wait if that takes too long.
+    async fn await_review(&self, options: &FinishOptions) -> Result<Option<Wait>> {
+        let delay = self.money.delay(options.delay).await?;
+        if delay.is_zero() || self.pay_limits().is_none() {
+            return Ok(None);
+        }
+        if let Some((payouts, _)) = self.payouts().await?
+            && payout::unreleased(self.connected, &payouts).await?.is_zero()
+        {
+            return Ok(None);
+        }
+        let Some(until_ms) = self.money.review_end(self.connected, delay).await? else { return Ok(None) };
+        self.wait_while(options.patience, &|| self.unreviewed(until_ms)).await
     }
 
     /// Gives a follower time to end. It shares its grant with this run's release, and the first to end gives that up.
@@ -240,7 +264,8 @@ impl<'a> Procedure<'a> {
                 .map(drop);
         }
         self.step("releasing the winners' money");
-        let release = ReleaseOptions { deadline: None, reason: self.reason.to_owned(), accept };
+        let release =
+            ReleaseOptions { deadline: None, delay: options.delay, reason: self.reason.to_owned(), accept };
         let ReleaseOutcome { left, obstacles, .. } =
             self.treasury().release(self.connected, report, &release).await?;
         if left.count == 0 && obstacles.is_empty() {
@@ -282,7 +307,7 @@ impl<'a> Procedure<'a> {
                 changed = answered;
             }
             let will_end = match wait {
-                Wait::Grace { until_ms } => until_ms.since(now) <= patience,
+                Wait::Grace { until_ms } | Wait::Review { until_ms } => until_ms.since(now) <= patience,
                 Wait::Queue { .. } | Wait::Payouts { cause: Unpaid::Payers, .. } => {
                     started.elapsed() < patience && changed.elapsed() < STALLED_AFTER
                 }
@@ -318,6 +343,13 @@ impl<'a> Procedure<'a> {
             let queued = Backlog::count::<OpError>(&*sources.kv, &*sources.queue, event.build.tag()).await?;
             let opens = queued.ready + queued.in_flight + queued.delayed;
             Ok((opens > 0).then_some((Wait::Queue { opens }, now)))
+        })
+    }
+
+    fn unreviewed(self, until_ms: UnixMs) -> Pending<'a, Option<(Wait, UnixMs)>> {
+        Box::pin(async move {
+            let now = self.connected.event().await?.now_ms;
+            Ok((now < until_ms).then_some((Wait::Review { until_ms }, now)))
         })
     }
 

@@ -14,7 +14,7 @@ use crate::event::distribute::BuildDir;
 use crate::event::{self, copies};
 use crate::money::release::{ApprovedLimits, Ending, FollowOptions, Followed, Progress, Treasury};
 use crate::security::agenda::{self, AgendaStep, PayLimits};
-use crate::text::local_time;
+use crate::text::{local_time, span};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Time between two searches for nodes that were down during a push.
@@ -32,7 +32,7 @@ impl<'a> Procedure<'a> {
     /// event was over before that. It waits out failures of the cluster.
     pub fn follow(
         self,
-        delay: Duration,
+        delay: Option<Duration>,
         tell: &'a mut (dyn FnMut(&Progress) + Send),
     ) -> Pending<'a, Option<Followed>> {
         Box::pin(async move {
@@ -63,6 +63,11 @@ impl<'a> Procedure<'a> {
         options: &mut FollowOptions,
         tell: &mut (dyn FnMut(&Progress) + Send),
     ) -> Result<Stint> {
+        // The first slot may be days away, and this command may not live to see it.
+        if let Some(delay) = options.delay {
+            self.money.remember_delay(self.connected, delay, self.reason).await?;
+            options.delay = None;
+        }
         if !self.await_first_slot().await? {
             return Ok(Stint::Ended(None));
         }
@@ -79,6 +84,9 @@ impl<'a> Procedure<'a> {
         let limits = treasury.plan_follow(self.connected, options).await?;
         if let Some(warning) = treasury.deadline_warning(&limits.terms).await? {
             self.warn(&warning);
+        }
+        if !limits.delay.is_zero() {
+            self.step(&format!("each packet waits {} for a review", span(limits.delay.as_secs() * 1_000)));
         }
         self.step(&format!("paying the winners, up to {} yuan; leave this running", limits.ceiling));
         let followed = tokio::select! {

@@ -4,16 +4,19 @@
 //! approval.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ticket::control::{EventRecord, EventState};
+use ticket::digest::Digest;
 
 use super::{Pending, Procedure};
+use crate::api::history::EventList;
 use crate::api::{Accept, EventOutcome, EventReport};
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event;
-use crate::event::distribute::Schedule;
+use crate::event::distribute::{BuildDir, Schedule};
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
 use crate::security::agenda::{AgendaStep, PayLimits};
@@ -56,6 +59,38 @@ pub fn check_vacant(report: &EventReport) -> Result<()> {
     Err(OpError::new(ErrorKind::Conflict, message))
 }
 
+/// Refuses the id of an earlier event. The same workbook would hand out its whole budget a second time.
+pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
+    let EventList { events, .. } = connected.get("/v1/events").await?;
+    let Some(earlier) = events.iter().find(|earlier| earlier.event.as_deref() == Some(id)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "event {id} has run here before (build {}), and this would hand out a whole budget again: for a new \
+         event, change the event's id in the workbook or script",
+        earlier.build
+    );
+    Err(OpError::new(ErrorKind::Conflict, message))
+}
+
+/// Chooses a new name for the directory of an abandoned launch, whose build this cluster has not activated.
+/// `Conflict` if another cluster is known to have. The directory is kept, because an activation's answer can be lost.
+pub fn place_aside(build: &BuildDir) -> Result<PathBuf> {
+    if build.may_have_begun() {
+        let message = format!(
+            "{} was built from other inputs, and its event may have run: name a new directory with --build",
+            build.path.display()
+        );
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
+    let name = build.path.file_name().unwrap_or_default().to_string_lossy();
+    let mut places =
+        (1..=u32::MAX).map(|number| build.path.with_file_name(format!("{name}-unused-{number}")));
+    Ok(places
+        .find(|place| !build.disk.exists(place))
+        .expect("a folder has fewer entries than there are numbers"))
+}
+
 impl<'a> Procedure<'a> {
     /// Deploys and activates the build. If it is active already, the nodes only get what they lack.
     pub fn launch(self, options: &'a LaunchOptions) -> Pending<'a, EventOutcome> {
@@ -78,6 +113,7 @@ impl<'a> Procedure<'a> {
             let mut steps = vec![AgendaStep::Activate { accept: options.accept.clone() }];
             steps.extend(self.follow_step(options));
             self.obtain_approval(&steps).await?;
+            self.check_in_place()?;
             if let Some(pages) = &options.pages {
                 pages.roll_out_at_once(self.connected).await?;
             }
@@ -110,6 +146,19 @@ impl<'a> Procedure<'a> {
             self.obtain_approval(&[follow]).await?;
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
+    }
+
+    /// Fails if a later launch has moved the directory aside while this one waited for people.
+    fn check_in_place(&self) -> Result<()> {
+        let manifest = self.build.disk.read(&self.build.path.join("manifest.json"));
+        if manifest.is_ok_and(|bytes| Digest::of(&bytes) == self.build.digest) {
+            return Ok(());
+        }
+        let message = format!(
+            "{} was replaced while this command waited, so nothing was activated: repeat the command",
+            self.build.path.display()
+        );
+        Err(OpError::new(ErrorKind::Conflict, message))
     }
 
     fn follow_step(&self, options: &LaunchOptions) -> Option<AgendaStep> {

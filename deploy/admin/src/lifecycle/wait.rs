@@ -14,6 +14,7 @@ use crate::text::local_time;
 pub enum Wait {
     Grace { until_ms: UnixMs },
     Queue { opens: u64 },
+    Review { until_ms: UnixMs },
     Payouts { unpaid_fen: Fen, deadline_ms: UnixMs, cause: Unpaid },
 }
 
@@ -91,6 +92,9 @@ impl Wait {
                 format!("packets can be opened until {}", local_time(until_ms, timezone))
             }
             Wait::Queue { opens } => format!("{} opens are still in the queue", grouped(opens)),
+            Wait::Review { until_ms } => {
+                format!("the last winners can be reviewed until {}", local_time(until_ms, timezone))
+            }
             Wait::Payouts { unpaid_fen, deadline_ms, .. } => {
                 format!("{unpaid_fen} yuan are unpaid (deadline {})", local_time(deadline_ms, timezone))
             }
@@ -102,6 +106,7 @@ impl Wait {
         match self {
             Wait::Grace { .. } => "Wait until then, or shorten that time with --grace.".to_owned(),
             Wait::Queue { .. } => "To see why they are not settled, run `hongbao status`.".to_owned(),
+            Wait::Review { .. } => "Wait until then, or shorten that time with --delay.".to_owned(),
             Wait::Payouts { cause, .. } => format!("{} `{}`.", cause.advice(), cause.command()),
         }
     }

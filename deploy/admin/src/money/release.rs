@@ -9,6 +9,7 @@
 
 mod collector;
 pub mod coverage;
+pub mod delay;
 mod ending;
 mod follow_loop;
 mod revision;
@@ -61,6 +62,8 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(600);
 pub struct ReleaseOptions {
     /// Deadline of the build's payouts, if this is its first release.
     pub deadline: Option<UnixMs>,
+    /// Time that must have passed since the last open. The last follower's delay by default.
+    pub delay: Option<Duration>,
     pub reason: String,
     /// Kinds of findings that the treasurer accepts.
     pub accept: Vec<FindingKind>,
@@ -72,8 +75,9 @@ pub struct FollowOptions {
     pub ceiling: Option<Fen>,
     /// The follower's end. By default ten minutes and the delay after the last ticket expires.
     pub until: Option<UnixMs>,
-    /// Time from a packet's open to its release, in which a review can hold its user.
-    pub delay: Duration,
+    /// Time from a packet's open to its release, in which a review can hold its user. It becomes the build's
+    /// default.
+    pub delay: Option<Duration>,
     pub deadline: Option<UnixMs>,
     pub reason: String,
     /// Kinds of findings that do not stop the follower. It leaves their packets alone.
@@ -184,16 +188,18 @@ impl Treasury {
         settings(connected)?;
         let accept = acceptable(&options.accept)?;
         let ceiling = self.ceiling(options.ceiling)?;
-        let until = self.until(options.until, options.delay).await?;
+        let delay = self.money.delay(options.delay).await?;
+        let until = self.until(options.until, delay).await?;
         let terms = self
             .choose_terms(connected, RequestedTerms { deadline: options.deadline, until: Some(until) })
             .await?;
-        Ok(ApprovedLimits { terms, ceiling, until, accept })
+        Ok(ApprovedLimits { terms, ceiling, until, delay, accept })
     }
 
     /// Credits the pending packets and releases the credited ones, as far as `report` covers them. `Refused`
     /// until a second treasurer has approved it, unless there is nothing new. Fails with a
-    /// [`gate::Objection`] as its cause if the report has a finding that `options` do not accept.
+    /// [`gate::Objection`] as its cause if the report has a finding that `options` do not accept, and with
+    /// `Unavailable` while packets wait for a review.
     pub fn release<'a>(
         &'a self,
         connected: &'a Connected,
@@ -210,6 +216,7 @@ impl Treasury {
             if !has_credits && totals.credited_fen <= released.get() {
                 return Ok(ReleaseOutcome::default());
             }
+            self.money.check_reviewed(connected, options.delay).await?;
             // Forged rows may name any amount.
             let opened = Fen::new(totals.credited_fen.saturating_add(totals.pending_fen));
             let ceiling = opened.min(self.build.manifest.amount_fen);
@@ -255,16 +262,18 @@ impl Treasury {
     ) -> BoxFuture<'a, Result<Followed>> {
         Box::pin(async move {
             let limits = self.plan_follow(connected, options).await?;
-            let ApprovedLimits { terms, ceiling, until, accept } = limits.clone();
+            let ApprovedLimits { terms, ceiling, until, delay, accept } = limits.clone();
             let sources = self.money.sources();
             let releaser = self.releaser(ceiling)?;
             let follower = Follower::open(sources.clone(), releaser, &accept);
-            let follower =
-                follower.context(ErrorKind::Unverified, "reading the build")?.with_delay(options.delay);
+            let follower = follower.context(ErrorKind::Unverified, "reading the build")?.with_delay(delay);
             let collector = Collector::open(connected, self.kv(), &self.build)?;
             let accept = gate::findings_to_follow(&accept, ceiling);
             let request = Request { terms, ceiling, until: Some(until), accept };
             self.obtain_grant(connected, request, &options.reason).await?;
+            if options.delay.is_some() {
+                self.money.remember_delay(connected, delay, &options.reason).await?;
+            }
 
             let mut follow_loop =
                 FollowLoop::new(follower, &collector, &self.build, &*sources.clock, &limits);

@@ -170,6 +170,8 @@ pub enum MoneyStep {
     Credited(End),
     /// Outcome of a refund.
     Refunded(End),
+    /// Packets are to wait this long between their open and their release. The latest `set_ms` counts.
+    Delay { set_ms: UnixMs, delay_ms: u64 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -57,6 +57,8 @@ const FREE_PERCENT_MIN: u64 = 10;
 /// Time for two syncs, at the 10 ms each that etcd's authors recommend as a maximum.
 const SYNC_US_MAX: u64 = 20_000;
 const SOON: Duration = Duration::from_secs(WARN_DAYS * 86_400);
+/// Zones that must serve for a launch to go on without the other nodes.
+const SERVING_ZONES_MIN: usize = 2;
 
 #[derive(Debug, Args)]
 pub(super) struct Doctor {
@@ -97,6 +99,18 @@ impl Checks {
         failed.dedup();
         ErrorKind::Unhealthy
             .unless(failed.is_empty(), || format!("not ready for an event: {}", failed.join(", ")))
+    }
+
+    /// Turns failed nodes and zones into warnings, if enough zones serve.
+    fn tolerate_outage(&mut self, zones: &Judgements) {
+        if zones.values().filter(|zone| zone.health == ZoneHealth::Serving).count() < SERVING_ZONES_MIN {
+            return;
+        }
+        for line in &mut self.0 {
+            if line.verdict == Verdict::Fail && ["nodes", "zones"].contains(&line.check) {
+                line.verdict = Verdict::Warn;
+            }
+        }
     }
 
     /// Formats the checks for people, who need the formats only where they differ.
@@ -157,7 +171,7 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     {
         build = Some(in_force);
     }
-    let checks = Box::pin(examine(&target, &connected, build.map(|build| build.roster))).await?;
+    let (checks, _) = Box::pin(examine(&target, &connected, build.map(|build| build.roster))).await?;
     let verdict = checks.verdict();
     let shown = json!({ "cluster": connected.cluster.name, "ready": verdict.is_ok(), "checks": checks.0 });
     print(format, &shown, |_| checks.into_table())?;
@@ -171,7 +185,8 @@ pub(super) async fn check_ready(
     roster: Option<Roster>,
 ) -> Result<()> {
     let is_built = roster.is_some();
-    let mut checks = Box::pin(examine(target, connected, roster)).await?;
+    let (mut checks, zones) = Box::pin(examine(target, connected, roster)).await?;
+    checks.tolerate_outage(&zones);
     checks.0.retain(|line| line.verdict != Verdict::Ok && (is_built || line.check != "files"));
     for Line { check, verdict, detail } in &checks.0 {
         let label = if *verdict == Verdict::Warn { "warning: " } else { "" };
@@ -180,7 +195,11 @@ pub(super) async fn check_ready(
     checks.verdict()
 }
 
-async fn examine(target: &Target, connected: &Connected, roster: Option<Roster>) -> Result<Checks> {
+async fn examine(
+    target: &Target,
+    connected: &Connected,
+    roster: Option<Roster>,
+) -> Result<(Checks, Judgements)> {
     let mut checks = Checks::default();
     let cluster = &connected.cluster;
     let file = target.cluster()?;
@@ -213,7 +232,7 @@ async fn examine(target: &Target, connected: &Connected, roster: Option<Roster>)
             checks.add_asked("placement", "every group is where this file says", found);
         }
     }
-    Ok(checks)
+    Ok((checks, zones))
 }
 
 fn check_zones(

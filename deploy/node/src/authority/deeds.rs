@@ -18,6 +18,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::amend::{AmendRequest, ReinstateRequest, words};
 use admin::http::json_body;
 use admin::money::payout::{PayoutRequest, PayoutStep};
+use admin::money::release::delay;
 use admin::security::journal::Outcome;
 use admin::security::keys;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
@@ -373,13 +374,14 @@ fn credit(build: BuildId, findings: &[String], pending: Stake) -> Deed {
     Deed { sentence, figures, end: DeedEnd::PeersPort }
 }
 
-/// Spends the approval of a credit when the treasurer's machine reports success. After any other outcome, the
+/// Records a step of a treasurer's machine. A credit's success spends its approval; after any other outcome, the
 /// command can be repeated.
 pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now: UnixMs) -> Result<()> {
     match &request.step {
         MoneyStep::Credited(end) if end.outcome == Outcome::Done => {
             approvals::end_credit(kv, by, request.build, now).await
         }
+        MoneyStep::Delay { set_ms, delay_ms } => delay::store(kv, request.build, *set_ms, *delay_ms).await,
         _ => Ok(()),
     }
 }

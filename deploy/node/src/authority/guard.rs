@@ -448,7 +448,7 @@ impl Guard {
 /// Returns the outcome of work that runs on a treasurer's machine, as far as that has told it.
 fn end_elsewhere(path: &str, body: &[u8]) -> Option<End> {
     match path {
-        "/v1/money" => parse_json(body).ok().map(end_of_money_step),
+        "/v1/money" => parse_json(body).ok().and_then(end_of_money_step),
         "/v1/payouts" => match parse_json::<PayoutRequest>(body).ok()?.step {
             PayoutStep::Finish { end, .. } => Some(end),
             _ => None,
@@ -457,13 +457,14 @@ fn end_elsewhere(path: &str, body: &[u8]) -> Option<End> {
     }
 }
 
-fn end_of_money_step(request: MoneyRequest) -> End {
+fn end_of_money_step(request: MoneyRequest) -> Option<End> {
     match request.step {
-        MoneyStep::Credited(end) | MoneyStep::Refunded(end) => end,
+        MoneyStep::Credited(end) | MoneyStep::Refunded(end) => Some(end),
+        MoneyStep::Delay { .. } => None,
         MoneyStep::Credit { .. } => {
             let message =
                 "crediting continues on the treasurer's machine; a later entry has the outcome".to_owned();
-            End { outcome: Outcome::Unknown, message, changes: Vec::new() }
+            Some(End { outcome: Outcome::Unknown, message, changes: Vec::new() })
         }
     }
 }

@@ -138,6 +138,7 @@ impl<'a> Treasurer<'a> {
     pub async fn release(&self, report: &Report) -> Result<(), OpError> {
         let mut options = ReleaseOptions {
             deadline: self.deadline().await?,
+            delay: None,
             reason: REASON.to_owned(),
             accept: Vec::new(),
         };

@@ -246,6 +246,7 @@ impl Operator {
         let treasury = self.treasury(self.dir(number))?;
         let options = FinishOptions {
             grace_ms: Some(0),
+            delay: Some(Duration::ZERO),
             accept: self.acceptable(),
             archive: folder(number).join(ARCHIVE),
             patience: Duration::ZERO,

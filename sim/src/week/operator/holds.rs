@@ -128,7 +128,8 @@ impl Operator {
         skip_to(visit).await;
         let suspects = self.half_of(self.all_users());
         let treasury = self.treasury(self.dir(number))?;
-        let options = FollowOptions { delay: DELAY, reason: REASON.to_owned(), ..FollowOptions::default() };
+        let options =
+            FollowOptions { delay: Some(DELAY), reason: REASON.to_owned(), ..FollowOptions::default() };
         let follower = self.command(async |connected| {
             treasury.follow(connected, &options, &mut |_: &Progress| {}).await?.verdict()
         });

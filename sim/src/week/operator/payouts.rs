@@ -98,7 +98,12 @@ impl Operator {
     pub(super) async fn release(&self, number: usize, deadline: Option<UnixMs>) -> Done {
         let treasury = self.treasury(self.dir(number))?;
         let report = self.reconcile(&treasury).await?;
-        let options = ReleaseOptions { deadline, reason: REASON.to_owned(), accept: self.acceptable() };
+        let options = ReleaseOptions {
+            deadline,
+            delay: Some(Duration::ZERO),
+            reason: REASON.to_owned(),
+            accept: self.acceptable(),
+        };
         let outcome =
             self.command(async |connected| treasury.release(connected, &report, &options).await).await?;
         self.watch_payments(number).await?;
@@ -123,7 +128,7 @@ impl Operator {
         let treasury = self.treasury(self.dir(number))?;
         let follower = self.command(async |connected| {
             let followed =
-                procedure(connected, &treasury).follow(Duration::ZERO, &mut |_: &Progress| {}).await?;
+                procedure(connected, &treasury).follow(Some(Duration::ZERO), &mut |_: &Progress| {}).await?;
             followed.map_or(Ok(()), |followed| followed.verdict())
         });
         let crowd = async {

@@ -1,5 +1,7 @@
 //! A follower's bounds, the ways in which it ends, and what a treasurer should do after each.
 
+use std::time::Duration;
+
 use payment::payout::mandate::Terms;
 use payment::reconcile::follow::{Progress, Stop};
 use payment::reconcile::report::{Finding, FindingKind};
@@ -15,6 +17,7 @@ pub struct ApprovedLimits {
     pub terms: Terms,
     pub ceiling: Fen,
     pub until: UnixMs,
+    pub delay: Duration,
     pub accept: Vec<FindingKind>,
 }
 

@@ -101,6 +101,7 @@ fn money_step(step: &Value) -> &'static str {
     match variant(step) {
         Some("credit") => "start crediting packets",
         Some("credited") => "finish crediting packets",
+        Some("delay") => "set the delay of releases",
         Some("refunded") => "refund the sponsors",
         _ => "credit or refund money",
     }

@@ -1,5 +1,6 @@
 //! Each flaw is found by its own check.
 
+use admin::api::Judgement;
 use admin::error::OpError;
 
 use super::*;
@@ -95,4 +96,20 @@ fn two_treasurers_need_tokens_that_outlast_a_month() {
     assert_eq!(check(&[(treasurer, 90), (treasurer, 31), (treasurer, 0)]), None);
     assert_eq!(check(&[(treasurer, 90), (treasurer, 29)]), Some(Verdict::Warn));
     assert_eq!(check(&[(treasurer, 90), (treasurer, 0), (operator, 91)]), Some(Verdict::Fail));
+}
+
+#[test]
+fn a_launch_tolerates_one_lost_zone_and_no_other_failure() {
+    use ZoneHealth::{Degraded, Lost, Serving};
+    let passes = |healths: [ZoneHealth; 3], failed: &'static str| {
+        let zones = ["a1", "b1", "c1"].map(|node| node.parse::<NodeId>().expect("a node").zone());
+        let judgements = healths.map(|health| Judgement { health, ..Judgement::default() });
+        let mut checks = Checks::default();
+        checks.add(failed, "", [(Verdict::Fail, String::new())]);
+        checks.tolerate_outage(&zones.into_iter().zip(judgements).collect());
+        checks.verdict().is_ok()
+    };
+    assert!(passes([Serving, Lost, Serving], "zones"));
+    assert!(!passes([Serving, Lost, Degraded], "zones"));
+    assert!(!passes([Serving, Lost, Serving], "files"));
 }

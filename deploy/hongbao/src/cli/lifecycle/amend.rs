@@ -168,6 +168,11 @@ impl AmendArgs {
                 found.manifest.amendment().is_some_and(|amendment| !amendment.carried.is_empty());
             has_carried == carries && requested.lead_to(base, found)
         };
-        Ok(planned(base, &connected.event().await?)?.into_iter().find(is_requested))
+        let (same, others): (Vec<BuildDir>, Vec<BuildDir>) =
+            planned(base, &connected.event().await?)?.into_iter().partition(is_requested);
+        for other in others {
+            eprintln!("hongbao: ignoring {}, whose amendment is not in force", other.path.display());
+        }
+        Ok(same.into_iter().next())
     }
 }

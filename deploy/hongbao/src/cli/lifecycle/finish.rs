@@ -12,7 +12,7 @@ use admin::lifecycle::finish::{FinishOptions, FinishOutcome, FinishPlan, PATIENC
 use admin::lifecycle::wait::Wait;
 use admin::money::Money;
 use admin::money::gate::Objection;
-use admin::text::local_time;
+use admin::text::{local_time, span};
 use clap::Args;
 use finance::ledger::{self, LedgerKind};
 use finance::{sponsor, tax, winners};
@@ -52,6 +52,10 @@ pub(crate) struct FinishArgs {
     /// it [default: the script's `open_grace_minutes`, or 24 hours]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     grace: Option<Duration>,
+    /// Time for `payout hold` between the last open and the release, such as 0 or 30m [default: the last
+    /// follower's]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::money::time::delay)]
+    delay: Option<Duration>,
     /// Continue despite findings of this kind. The report records it
     #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds(), hide_possible_values = true)]
     accept: Vec<FindingKind>,
@@ -82,6 +86,7 @@ pub(super) async fn run(args: &FinishArgs, format: Format) -> Result<()> {
     };
     let options = FinishOptions {
         grace_ms: args.grace.map(in_ms),
+        delay: args.delay,
         accept: args.accept.clone(),
         archive: archive_in(out, &build.manifest.event),
         patience: PATIENCE,
@@ -140,9 +145,12 @@ fn steps(procedure: Procedure<'_>, plan: &FinishPlan, out: &Path) -> Vec<String>
     } else if plan.closes {
         steps.push("void the packets that are won and not opened".to_owned());
     }
+    if !plan.delay.is_zero() && procedure.pay_limits().is_some() {
+        steps.push(format!("leave {} after the last open for reviews", span(in_ms(plan.delay))));
+    }
     steps.push("wait for the queue, and reconcile; any finding stops it".to_owned());
     steps.push(match procedure.pay_limits() {
-        Some(_) => "release the winners' money without delay, and wait until it is paid".to_owned(),
+        Some(_) => "release the winners' money, and wait until it is paid".to_owned(),
         None => "credit the winners, whom finance has to pay".to_owned(),
     });
     if !plan.is_refunded {

@@ -1,20 +1,19 @@
 //! `hongbao event launch`: checks and builds the plan, and runs the launch.
 //!
-//! Invariant: an existing directory is used only if it was built from the same inputs, and is never replaced.
+//! Invariant: an existing directory is used only if it was built from the same inputs, and is never deleted.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::Accept;
-use admin::api::history::EventList;
 use admin::config::Cluster;
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::Procedure;
-use admin::lifecycle::launch::{LaunchOptions, Timing, check_vacant};
+use admin::lifecycle::launch::{LaunchOptions, Timing, check_id_is_new, check_vacant, place_aside};
 use admin::money::Money;
 use admin::money::release::{Followed, Progress};
 use clap::Args;
@@ -51,7 +50,8 @@ pub(crate) struct LaunchArgs {
     /// Keep running, and pay the winners as they open their packets
     #[arg(long)]
     follow: bool,
-    /// With --follow: time between an open and its payment, such as 30m, in which a user can be held
+    /// With --follow: time between an open and its payment, such as 30m, in which a user can be held.
+    /// Later releases keep to it
     #[arg(long, value_name = "TIME", requires = "follow", value_parser = crate::cli::money::time::delay)]
     delay: Option<Duration>,
     #[command(flatten)]
@@ -67,8 +67,28 @@ pub(crate) struct LaunchArgs {
     target: Target,
 }
 
-/// Runs `event launch`. Exits with 2 for a wrong budget, 4 if another event runs or the directory holds another
-/// plan, 7 without an approval, and 10 if `doctor` fails.
+/// The content of the directory that `--build` names.
+enum Found {
+    Nothing,
+    /// A build of other inputs that was not activated, and the name that it is to get.
+    Abandoned {
+        aside: PathBuf,
+    },
+    /// A build of these inputs.
+    Built {
+        build: Box<BuildDir>,
+        has_begun: bool,
+    },
+}
+
+impl Found {
+    fn has_begun(&self) -> bool {
+        matches!(self, Found::Built { has_begun: true, .. })
+    }
+}
+
+/// Runs `event launch`. Exits with 2 for a wrong budget, 4 if another event runs or has this id or directory,
+/// 7 without an approval, and 10 if `doctor` fails.
 pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     let LaunchArgs { inputs, common, target, .. } = args;
     let plan = inputs.load()?;
@@ -82,12 +102,13 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
         return Err(OpError::new(ErrorKind::Invalid, message));
     }
     eprintln!("{}", describe_checked(&plan, connected.cluster.payout.as_slice()));
-    let (built, has_begun) = args.find_build(&connected, &scheme).await?;
+    let found = args.find_build(&connected, &scheme).await?;
+    let has_begun = found.has_begun();
     if !has_begun {
         args.check_new(&connected, &plan).await?;
     }
     let pages = args.pages.load(Some(&inputs.budget), target, &connected).await?;
-    let steps = args.steps(&connected, built.is_some(), has_begun);
+    let steps = args.steps(&connected, &found);
     if common.dry_run {
         let shown = json!({ "dry_run": true, "plan": summary, "scheme": scheme, "steps": steps });
         print(format, &shown, |_| common.outline(&steps))?;
@@ -95,7 +116,7 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     }
     eprintln!("{}", common.outline(&steps));
 
-    let build = built.map_or_else(|| args.mint(scheme, &connected.cluster), Ok)?;
+    let build = args.reuse_or_mint(found, scheme, &connected.cluster)?;
     planner::exit_on_interrupt();
     if has_begun {
         catch_up::if_behind(&connected, &build).await?;
@@ -134,7 +155,7 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
 async fn follow(procedure: Procedure<'_>, args: &LaunchArgs, mut shown: Value, format: Format) -> Result<()> {
     let meter = Meter::lines();
     let mut tell = |progress: &Progress| meter.show(|| progress_line(progress));
-    let followed = procedure.follow(args.delay.unwrap_or_default(), &mut tell).await?;
+    let followed = procedure.follow(args.delay, &mut tell).await?;
     let progress = followed.as_ref().map(|followed| followed.progress).unwrap_or_default();
     shown["ending"] = json!(followed.as_ref().map(|followed| followed.ending.name()));
     shown["progress"] = json!(progress);
@@ -168,8 +189,8 @@ fn nodes_per_zone(cluster: &Cluster) -> u8 {
 }
 
 impl LaunchArgs {
-    /// Returns the directory that an earlier run has built, and true if its event has begun.
-    async fn find_build(&self, connected: &Connected, scheme: &str) -> Result<(Option<BuildDir>, bool)> {
+    /// Finds out what an earlier run has built.
+    async fn find_build(&self, connected: &Connected, scheme: &str) -> Result<Found> {
         if !self.build.join("manifest.json").exists() {
             let is_empty = self.build.read_dir().is_ok_and(|mut entries| entries.next().is_none());
             if self.build.exists() && !is_empty {
@@ -179,7 +200,7 @@ impl LaunchArgs {
                 );
                 return Err(OpError::new(ErrorKind::Conflict, message));
             }
-            return Ok((None, false));
+            return Ok(Found::Nothing);
         }
         let build = newest(connected, &self.build)?;
         let has_begun = admin::event::of_build(connected, build.manifest.build).await?.0.is_some();
@@ -189,30 +210,40 @@ impl LaunchArgs {
         let inputs =
             RequestedChanges { budget, script: Some(self.inputs.script()), scheme, carry_over: false };
         if inputs.are_in(&build, &build) {
-            return Ok((Some(build), has_begun));
+            return Ok(Found::Built { build: Box::new(build), has_begun });
+        }
+        if !has_begun {
+            self.check_inputs_outside()?;
+            return Ok(Found::Abandoned { aside: place_aside(&build)? });
         }
         let was_amended =
             |edition: &&BuildDir| build.manifest.amendments.iter().any(|it| it.base == edition.digest);
-        if has_begun
-            && build.editions()?.iter().filter(was_amended).any(|edition| inputs.are_in(edition, edition))
-        {
+        if build.editions()?.iter().filter(was_amended).any(|edition| inputs.are_in(edition, edition)) {
             eprintln!(
                 "hongbao: warning: these inputs were amended since; the event runs {}",
                 build.path.display()
             );
-            return Ok((Some(build), has_begun));
+            return Ok(Found::Built { build: Box::new(build), has_begun });
         }
-        Err(OpError::new(ErrorKind::Conflict, self.other_inputs(has_begun)))
+        Err(OpError::new(ErrorKind::Conflict, self.other_inputs()))
     }
 
-    /// Says how to go on if the directory was built from other inputs.
-    fn other_inputs(&self, has_begun: bool) -> String {
-        let dir = quoted(&self.build);
-        if !has_begun {
-            return format!(
-                "{dir} was built from other inputs, and was not launched here: rename it, and repeat this command"
-            );
+    /// Refuses inputs that would move away with the build directory.
+    fn check_inputs_outside(&self) -> Result<()> {
+        let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        for input in [self.inputs.budget.clone(), self.inputs.script()] {
+            if resolved(&input).starts_with(resolved(&self.build)) {
+                let message =
+                    format!("{} lies in the build directory: edit a copy outside it", input.display());
+                return Err(OpError::new(ErrorKind::Invalid, message));
+            }
         }
+        Ok(())
+    }
+
+    /// Says how to go on if the directory was launched from other inputs.
+    fn other_inputs(&self) -> String {
+        let dir = quoted(&self.build);
         let budget = quoted(&self.inputs.budget);
         let script = self
             .inputs
@@ -254,25 +285,23 @@ impl LaunchArgs {
             );
             return Err(OpError::new(ErrorKind::Refused, message));
         }
-        let id = &plan.script.event.id;
-        let EventList { events, .. } = connected.get("/v1/events").await?;
-        if let Some(earlier) = events.iter().find(|earlier| earlier.event.as_ref() == Some(id)) {
-            eprintln!(
-                "hongbao: warning: an event {id} has run here before (build {}). This is a new event, which hands \
-                 out the whole budget; another id would keep the two apart in reports",
-                earlier.build
-            );
-        }
-        Ok(())
+        check_id_is_new(connected, &plan.script.event.id).await
     }
 
-    fn steps(&self, connected: &Connected, is_built: bool, has_begun: bool) -> Vec<String> {
+    fn steps(&self, connected: &Connected, found: &Found) -> Vec<String> {
         let mut steps = Vec::new();
-        if !is_built {
+        if let Found::Abandoned { aside } = found {
+            let dir = self.build.display();
+            steps.push(format!(
+                "move {dir}, which has other inputs and was not activated, to {}",
+                aside.display()
+            ));
+        }
+        if !matches!(found, Found::Built { .. }) {
             steps.push(format!("build the packets in {}", self.build.display()));
         }
         steps.push(self.pages.sending(Some(&self.inputs.budget)));
-        if !has_begun {
+        if !found.has_begun() {
             steps.push("check the cluster, and show the plan".to_owned());
             steps.extend(approval_step(connected));
             steps.push("book the sponsors' money, and activate the event".to_owned());
@@ -283,7 +312,15 @@ impl LaunchArgs {
         steps
     }
 
-    fn mint(&self, scheme: String, cluster: &Cluster) -> Result<BuildDir> {
+    fn reuse_or_mint(&self, found: Found, scheme: String, cluster: &Cluster) -> Result<BuildDir> {
+        match found {
+            Found::Built { build, .. } => return Ok(*build),
+            Found::Abandoned { aside } => {
+                let doing = format!("moving {} to {}", self.build.display(), aside.display());
+                std::fs::rename(&self.build, &aside).context(ErrorKind::Other, doing)?;
+            }
+            Found::Nothing => {}
+        }
         eprintln!("==> building the packets");
         // Only an empty directory can be removed like this. The planner reports whatever else is in its way.
         let _ = std::fs::remove_dir(&self.build);

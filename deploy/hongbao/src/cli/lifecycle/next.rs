@@ -124,7 +124,7 @@ impl NextStep {
             (Stage::Closed | Stage::Refunded, Some(wait)) => {
                 let command = match wait {
                     Wait::Payouts { cause, .. } => cause.command().replace(SOMEWHERE, &quoted(build)),
-                    Wait::Grace { .. } | Wait::Queue { .. } => finish,
+                    Wait::Grace { .. } | Wait::Queue { .. } | Wait::Review { .. } => finish,
                 };
                 (format!("It waits: {}.", wait.summary(&summary.timezone)), command)
             }

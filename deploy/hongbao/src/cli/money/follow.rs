@@ -36,7 +36,7 @@ pub(super) async fn run(
     if let Some(warning) = treasury.deadline_warning(&limits.terms).await? {
         eprintln!("hongbao: warning: {warning}");
     }
-    let delay_ms = u64::try_from(options.delay.as_millis()).unwrap_or(u64::MAX);
+    let delay_ms = u64::try_from(limits.delay.as_millis()).unwrap_or(u64::MAX);
     let mut described = describe(&limits, zone);
     if delay_ms > 0 {
         described += &format!(", each packet {} after its open", span(delay_ms));
@@ -141,7 +141,7 @@ fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
     if progress.delayed.count > 0 {
         let delayed = packets(progress.delayed.count, progress.delayed.fen);
         lines.push(format!(
-            "{delayed} wait for the delay; `hongbao reconcile run --release` releases them at once"
+            "{delayed} wait for the delay; `hongbao reconcile run --release --delay 0` releases them at once"
         ));
     }
     if left.count > 0 {

@@ -63,7 +63,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "TIME", requires = "follow")]
     until: Option<String>,
     /// Release each packet only this long after its open, like 30m, which leaves time for `payout hold`
-    #[arg(long, value_name = "DURATION", requires = "follow", value_parser = time::delay)]
+    /// [default: the last follower's]
+    #[arg(long, value_name = "DURATION", requires = "paying", value_parser = time::delay)]
     delay: Option<Duration>,
     /// Time until which unpaid money stays its winner's. The first release sets it [default: a midnight in
     /// China, payout.deadline_days ahead and a day after the last ticket expires]
@@ -143,9 +144,9 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     };
     let deadline = parse("--deadline", &args.deadline)?;
     let accept = args.accept.clone();
+    let delay = args.delay;
     if args.follow {
         let until = parse("--until", &args.until)?;
-        let delay = args.delay.unwrap_or_default();
         let options = FollowOptions {
             ceiling: args.ceiling,
             until,
@@ -157,7 +158,7 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
         };
         return follow::run(&treasury, &connected, &build, &options, args.dry_run, format).await;
     }
-    let options = ReleaseOptions { deadline, reason: args.reason(), accept };
+    let options = ReleaseOptions { deadline, delay, reason: args.reason(), accept };
     let reconciled = check_and_release(&treasury, &connected, &options, args.dry_run).await?;
     conclude(reconciled, treasury.money(), &build, pays_out, args, format).await
 }
@@ -195,6 +196,9 @@ async fn check_and_release(
     let mut payouts = Payouts { terms: Some(terms), is_dry_run: dry_run, ..Payouts::default() };
     let mut report = treasury.money().reconcile(connected).await?;
     if dry_run {
+        if let Err(wait) = treasury.money().check_reviewed(connected, options.delay).await {
+            eprintln!("hongbao: warning: {}", wait.message);
+        }
         return Ok(Reconciled { report, credited_now: None, payouts });
     }
     let Some(outcome) = defer_objection(treasury.release(connected, &report, options).await)? else {
