@@ -3,20 +3,22 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::event::{ORDER, build};
 use tests::login::LoginService;
-use tests::{DevCluster, NODES, bearer, eventually, hongbao, path};
+use tests::{Background, DevCluster, NODES, bearer, eventually, hongbao, path, program};
 
 const PLAN_LIMIT: u32 = 4;
 const DEFAULT_ALLOWANCE: usize = 2;
 
-fn build_with_default(dir: &Path) -> PathBuf {
-    let plain = build(dir, "gala", ORDER, PLAN_LIMIT, &["rain"], &[]);
+/// Builds an event with a default allowance, and `tables` at the end of its script.
+fn build_with_default(dir: &Path, slots: &[&str], tables: &str) -> PathBuf {
+    let plain = build(dir, "gala", ORDER, PLAN_LIMIT, slots, &[]);
     let budget = plain.with_extension("csv");
     let script = plain.with_extension("toml");
-    let text = fs::read_to_string(&script).expect("readable");
+    let text = fs::read_to_string(&script).expect("readable") + tables;
     fs::write(&script, text.replace("[event]", &format!("[event]\ndefault_allowance = {DEFAULT_ALLOWANCE}")))
         .expect("written");
     let out = dir.join("with-default");
@@ -72,7 +74,7 @@ fn a_user_opens_exactly_as_many_packets_over_three_zones_as_the_token_allows() {
     cluster
         .run(&format!("{} --allowance-claim chances", login.add_command()))
         .says(0, &["allowance in `chances`"]);
-    cluster.begin(&build_with_default(Path::new(cluster.dir())), 120);
+    cluster.begin(&build_with_default(Path::new(cluster.dir()), &["rain"], ""), 120);
     let token =
         |user: &str, allowance: usize| login.token_with(&json!({ "sub": user, "chances": allowance }));
 
@@ -94,4 +96,54 @@ fn a_user_opens_exactly_as_many_packets_over_three_zones_as_the_token_allows() {
     let spent = token("traveller", 1);
     assert_eq!(chances(&cluster, "b1", &spent)["left"], 0);
     assert_eq!(cluster.shake("b1", &spent)["limit"], "allowance", "the shake agrees with the list");
+}
+
+#[test]
+#[ignore = "long: starts two clusters"]
+fn a_restored_event_keeps_its_brand_its_allowances_and_its_delay() {
+    let old = DevCluster::up();
+    let home = Path::new(old.dir());
+    let login = LoginService::start();
+    old.run(&format!("{} --allowance-claim chances", login.add_command())).expect(0);
+    let build = build_with_default(home, &["early", "late"], "[brand]\ntitle = 'Spring rain'\n");
+    old.begin(&build, 120);
+    let guest = |allowance: usize| login.token_with(&json!({ "sub": "guest", "chances": allowance }));
+    assert_eq!(open_all(&old, &guest(1), "allowance"), 1);
+    let snapshot = home.join("snapshot");
+    old.run(&format!("money snapshot save {}", path(&snapshot))).expect(0);
+    let mut follow = Command::new(program());
+    follow.args([
+        "reconcile",
+        "run",
+        "--follow",
+        "--delay",
+        "30m",
+        "--build",
+        path(&build),
+        "--dir",
+        old.dir(),
+    ]);
+    let follower = Background::start(&mut follow);
+    eventually("the delay is remembered", || build.join("payouts/delay.json").exists().then_some(()));
+    drop(follower);
+    old.run("dev down").expect(0);
+
+    let into = tempfile::tempdir().expect("a directory");
+    let settings = home.join("cluster.toml");
+    let options = ["--dir", path(into.path()), "--cluster", path(&settings)];
+    hongbao(&[["money", "snapshot", "restore", path(&snapshot)], options].concat()).expect(0);
+    let new = DevCluster::up_in(into, &[]);
+    for line in ["deploy push", "money catch-up --yes", "resume --yes"] {
+        new.types(&format!("{line} --build BUILD"), &build).expect(0);
+    }
+    let follower = new.types("reconcile run --build BUILD --follow --dry-run -o json", &build).expect(0);
+    assert_eq!(follower.json()["delay_ms"], 1_800_000);
+    for node in NODES {
+        let described = || new.ask((node, "edge"), "GET /v1/event", &[], "").json().1;
+        eventually("the brand is shown", || {
+            described()["brand"].to_string().contains("Spring rain").then_some(())
+        });
+        assert_eq!(chances(&new, node, &guest(3))["left"], 2, "{node} counts the earlier open");
+        assert_eq!(chances(&new, node, &login.token("stranger"))["left"], DEFAULT_ALLOWANCE);
+    }
 }

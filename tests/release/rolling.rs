@@ -322,3 +322,56 @@ fn a_brand_is_refused_until_the_last_node_is_upgraded() {
     upgrade.restart("c1", Version::New);
     upgrade.cluster.types(&amend, &upgrade.build).expect(0);
 }
+
+#[test]
+#[ignore = "long: needs the program of release 0.2.0"]
+fn beside_an_old_node_an_event_is_amended_and_finished_and_a_launch_names_that_node() {
+    let mut upgrade = Upgrade::begin_with_slot_in(Release::V0_2, 900);
+    upgrade.restart("a1", Version::New);
+    upgrade.restart("b1", Version::New);
+    let home = Path::new(upgrade.cluster.dir());
+    let types = |line: &str| {
+        let mut command = Command::new(tests::program());
+        run(command.args(line.split(' ')).args(["--yes", "--dir", path(home)]).current_dir(home))
+    };
+    let budget = fs::read_to_string(home.join("gala.csv")).unwrap();
+    fs::write(home.join("gala.csv"), budget + "2,2,Birch Tea,ESC-2,logo,10,20.00,,,fixed,,2016-01-25\n")
+        .unwrap();
+    types("event amend --budget gala.csv --build build").says(0, &["is in force"]);
+    let finished = types("event finish --build build --out closing --grace 0 -o json").expect(0).json();
+    assert_eq!(finished["totals"]["refunded_fen"], BUDGET_FEN + 2_000);
+
+    tests::event::small_build(home, "encore", &[]);
+    let launch = "event launch --budget encore.csv --script encore.toml --build next --start-in 0 --slot 600";
+    let launched = types(launch).expect(0);
+    for warning in ["going on without these nodes: c1", "finish the upgrade"] {
+        assert!(launched.err.contains(warning), "{}", launched.err);
+    }
+    upgrade.cluster.win_and_open("a1", "b1", &upgrade.cluster.user(1));
+}
+
+#[test]
+#[ignore = "long: needs the program of release 0.2.0"]
+fn beside_old_nodes_the_office_shows_the_event_and_says_what_needs_the_upgrade() {
+    let mut upgrade = Upgrade::begin(Release::V0_2);
+    let home = PathBuf::from(upgrade.cluster.dir());
+    let port = free_base_port();
+    fs::write(home.join("cluster.toml"), format!("{}\n[office.ports]\na1 = {port}\n", upgrade.settings))
+        .unwrap();
+    upgrade.restart("a1", Version::New);
+    let cluster = &upgrade.cluster;
+    cluster.run("person invite ada --role treasurer").says(7, &["without invitations", "Upgrade them first"]);
+    let digest = tests::hongbao(&["person", "token", path(&home.join("ada.token"))]).expect(0).out;
+    cluster.run(&format!("person add ada --role treasurer --digest {}", digest.trim())).expect(0);
+
+    let token = bearer(fs::read_to_string(home.join("ada.token")).unwrap().trim());
+    let office = Endpoint { address: format!("127.0.0.1:{port}"), tls: cluster.tls_dir() };
+    let ask = |request: &str, body: &str| office.ask(request, &[&token], body).json();
+    let (_, list) =
+        eventually("ada is known", || Some(ask("GET /v1/events", "")).filter(|(status, _)| *status == 200));
+    assert_eq!(list["events"][0]["funded_fen"], BUDGET_FEN);
+    let (status, audience) = ask(&format!("GET /office/audience/{}", text(&list["events"][0]["build"])), "");
+    assert_eq!(status, 200, "{audience}");
+    let (_, refusal) = ask("POST /v1/approvals/5f2a/decline", "{}");
+    assert!(refusal.to_string().contains("b1, c1. Upgrade them first"), "{refusal}");
+}
