@@ -207,11 +207,11 @@ fn an_archive_that_unpacks_past_the_limit_is_refused_whatever_it_declares() {
     let is_entry = |entry: &[u8]| entry.starts_with(b"PK\x01\x02") && entry.ends_with(&declared);
     let entry = bomb.windows(SIZE_IN_DIRECTORY + declared.len()).rposition(is_entry).expect("its entry");
     bomb[entry + SIZE_IN_DIRECTORY..][..declared.len()].copy_from_slice(&1_000_u32.to_le_bytes());
-    refused(bomb, "1: this is not an .xlsx workbook, or it is damaged");
+    refused(bomb, "1: this is not a workbook, or it is damaged");
 }
 
 #[test]
 fn a_workbook_that_cannot_be_read_is_one_finding() {
-    refused(&clean()[..1_000], "1: this is not an .xlsx workbook, or it is damaged");
+    refused(&clean()[..1_000], "1: this is not a workbook, or it is damaged");
     refused(&b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"[..], "1: this workbook has a password, or is damaged");
 }

@@ -65,7 +65,7 @@ pub(super) fn too_large(message: String) -> ReadError {
 }
 
 pub(super) fn damaged(what: &str) -> ReadError {
-    let message = format!("this is not an .xlsx workbook, or it is damaged: {what}");
+    let message = format!("this is not a workbook, or it is damaged: {what}");
     Fault::new(message, "open it in a spreadsheet and save it as .xlsx")
         .zh("这不是工作簿，或文件已损坏", "请用表格软件打开，另存为 .xlsx")
         .of_file()

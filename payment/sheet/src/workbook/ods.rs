@@ -14,7 +14,7 @@ use quick_xml::events::{BytesStart, Event};
 
 use super::archive::unreadable;
 use super::meter::too_large;
-use super::tab::{CELL_BYTES, HeldTab, Tab, content};
+use super::tab::{CELL_BYTES, HeldTab, Tab, content, unit_in};
 use super::xml::{self, Archive, attribute};
 use crate::error::ReadError;
 use crate::row::{Cell, Form};
@@ -32,6 +32,7 @@ struct Document {
     style: String,
     hidden_styles: BTreeSet<String>,
     struck_styles: BTreeSet<String>,
+    open_elements: usize,
     /// Depth within one of [`ASIDES`].
     aside_depth: usize,
     is_in_paragraph: bool,
@@ -80,6 +81,7 @@ pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<Option<Vec<HeldT
             Event::Eof if document.tabs.is_empty() => {
                 return Err(unreadable("it has no sheet, or a password"));
             }
+            Event::Eof if document.open_elements > 0 => return Err(unreadable("its end is missing")),
             Event::Eof => return Ok(Some(document.tabs)),
             _ => {}
         }
@@ -88,6 +90,7 @@ pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<Option<Vec<HeldT
 
 impl Document {
     fn start(&mut self, element: &BytesStart<'_>) -> Result<(), ReadError> {
+        self.open_elements += 1;
         let local_name = element.local_name();
         let name: &str = local_name.as_ref();
         if self.aside_depth > 0 || ASIDES.contains(&name) {
@@ -114,13 +117,13 @@ impl Document {
                 self.hold((size_of::<HeldTab>() + self.sheet.tab.name.len()) as u64)?;
             }
             "table-row" => {
-                self.row.repeats = count_of("number-rows-repeated");
+                self.row.repeats = repeats(element, "number-rows-repeated")?;
                 self.row.is_hidden = ["collapse", "filter"].contains(&text_of("visibility").as_str());
             }
             "table-cell" | "covered-table-cell" => {
                 let is_formula = attribute(element, "formula").is_some();
                 self.cell = OpenCell {
-                    repeats: count_of("number-columns-repeated"),
+                    repeats: repeats(element, "number-columns-repeated")?,
                     rows_spanned: count_of("number-rows-spanned"),
                     is_struck: self.struck_styles.contains(&text_of("style-name")),
                     is_formula: is_formula && text_of("value-type") != "string",
@@ -139,6 +142,7 @@ impl Document {
     }
 
     fn end(&mut self, name: &str) -> Result<(), ReadError> {
+        self.open_elements = self.open_elements.saturating_sub(1);
         match name {
             _ if self.aside_depth > 0 => self.aside_depth -= 1,
             "p" => self.is_in_paragraph = false,
@@ -175,9 +179,11 @@ impl Document {
         };
         self.hold((CELL_BYTES + text.len() as u64) * cell.repeats as u64)?;
         let number = self.rows_before + 1;
+        let unit = if form == Form::Number { unit_in(&cell.shown) } else { None };
         for column in first..self.row.columns {
             self.row.cells.push(Cell { column, text: text.clone(), form });
             self.sheet.appearance.struck_cells.extend(cell.is_struck.then_some((number, column)));
+            self.sheet.appearance.units.extend(unit.map(|unit| ((number, column), unit)));
         }
         if cell.rows_spanned > 1 {
             self.sheet.merged.insert((first, number), self.rows_before + cell.rows_spanned);
@@ -212,6 +218,13 @@ impl Document {
         }
         Ok(())
     }
+}
+
+/// Reads how often a row or a cell occurs. A guess would drop a row, or move values to other columns.
+fn repeats(element: &BytesStart<'_>, key: &str) -> Result<usize, ReadError> {
+    let Some(text) = attribute(element, key) else { return Ok(1) };
+    let count = text.parse::<u32>().ok().filter(|count| *count > 0);
+    count.map(|count| count as usize).ok_or_else(|| unreadable(format!("{key} is {text}")))
 }
 
 /// Returns a number, a date in ISO 8601, or a time of day as the part of a day that `.xlsx` stores.

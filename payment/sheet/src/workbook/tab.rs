@@ -9,6 +9,10 @@ use crate::words;
 
 /// Memory of a cell that is held, without its characters.
 pub(super) const CELL_BYTES: u64 = 96;
+/// Signs in a number format that make a number look like something else than yuan or packets.
+const UNITS: [&str; 12] = ["万", "萬", "千", "亿", "分", "美元", "港", "USD", "$", "€", "£", "%"];
+/// Built-in formats that show the currency of the reader's locale.
+const LOCAL_CURRENCY_FORMATS: [u32; 6] = [5, 6, 7, 8, 42, 44];
 
 /// One sheet in the list of a workbook.
 #[derive(Clone, Default)]
@@ -28,7 +32,7 @@ pub struct Appearance {
     /// Rows that are hidden or filtered out.
     pub hidden_rows: BTreeSet<usize>,
     pub struck_cells: BTreeSet<(usize, usize)>,
-    /// Cells whose number format adds a unit other than yuan. Known only for `.xlsx`.
+    /// Cells whose number format adds a unit other than yuan.
     pub units: BTreeMap<(usize, usize), &'static str>,
 }
 
@@ -59,6 +63,19 @@ pub(super) fn merged(ranges: &[Dimensions]) -> Merged {
         ((column as usize, first_row as usize + 1), last_row as usize + 1)
     };
     ranges.iter().map(entry).collect()
+}
+
+/// Returns the unit other than yuan that a number format adds.
+pub(super) fn unit_of_format(id: Option<u32>, code: &str) -> Option<&'static str> {
+    if id.is_some_and(|id| LOCAL_CURRENCY_FORMATS.contains(&id)) {
+        return None;
+    }
+    // `[$¥-804]` is the notation for any currency.
+    unit_in(&code.replace("[$", "["))
+}
+
+pub(super) fn unit_in(text: &str) -> Option<&'static str> {
+    UNITS.into_iter().find(|unit| text.contains(unit))
 }
 
 /// Returns the text and the form of a cell; `None` if it is empty.

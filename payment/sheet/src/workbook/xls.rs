@@ -3,10 +3,12 @@
 mod records;
 
 use std::io::{self, Cursor, Read};
+use std::panic::catch_unwind;
 
 use calamine::{Data, DataRef, Reader, Xls, XlsError, XlsOptions};
 use cfb::CompoundFile;
 
+use self::records::Flaw;
 use super::archive::PACKED_BYTES_MAX;
 use super::meter::too_large;
 use super::tab::{self, CELL_BYTES, HeldTab, Tab, content};
@@ -15,6 +17,11 @@ use crate::error::{Fault, ReadError};
 use crate::row::Cell;
 
 pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch), ReadError> {
+    // calamine trusts some lengths in the file. The survey checks those that are known to make it panic.
+    catch_unwind(|| read_tabs(bytes, held_bytes_max)).unwrap_or_else(|_| Err(locked_or_damaged()))
+}
+
+fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch), ReadError> {
     let beyond_limit =
         || too_large(format!("the workbook's cells need more than {} MiB", held_bytes_max >> 20));
     if bytes.len() > PACKED_BYTES_MAX {
@@ -25,7 +32,10 @@ pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, E
         error => locked_or_damaged().caused_by(error.into()),
     };
     let stream = stream(bytes).map_err(|error| refusal(XlsError::Io(error)))?;
-    let appearances = records::survey(&stream, held_bytes_max).ok_or_else(beyond_limit)?;
+    let appearances = records::survey(&stream, held_bytes_max).map_err(|flaw| match flaw {
+        Flaw::TooLarge => beyond_limit(),
+        Flaw::Damaged => locked_or_damaged(),
+    })?;
     drop(stream);
 
     let mut options = XlsOptions::default();

@@ -12,10 +12,6 @@ use crate::date::Epoch;
 use crate::error::ReadError;
 use crate::row::Cell;
 
-/// Signs in a number format that make a number look like something else than yuan or packets.
-const UNITS: [&str; 12] = ["万", "萬", "千", "亿", "分", "美元", "港", "USD", "$", "€", "£", "%"];
-/// Built-in formats that show the currency of the reader's locale.
-const LOCAL_CURRENCY_FORMATS: [u32; 6] = [5, 6, 7, 8, 42, 44];
 const ROWS_MAX: usize = 1 << 20;
 
 pub(super) struct Streamed<'a> {
@@ -125,10 +121,5 @@ fn is_struck(style: &Style) -> bool {
 
 fn unit(style: &Style) -> Option<&'static str> {
     let format = style.number_format.as_ref()?;
-    if format.format_id.is_some_and(|id| LOCAL_CURRENCY_FORMATS.contains(&id)) {
-        return None;
-    }
-    // `[$¥-804]` is the notation for any currency.
-    let code = format.format_code.replace("[$", "[");
-    UNITS.into_iter().find(|unit| code.contains(unit))
+    tab::unit_of_format(format.format_id, &format.format_code)
 }

@@ -19,10 +19,14 @@ fn values(workbook: &mut Workbook<'_>) -> Vec<String> {
 }
 
 fn ods(rows: &str) -> Vec<u8> {
+    let style = r#"<style name="gone"><text-properties text-line-through-style="solid"/></style>"#;
+    packed(&format!(r#"<document>{style}<t:table t:name="s">{rows}</t:table></document>"#))
+}
+
+fn packed(content: &str) -> Vec<u8> {
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     archive.start_file("content.xml", SimpleFileOptions::default()).unwrap();
-    let style = r#"<style name="gone"><text-properties text-line-through-style="solid"/></style>"#;
-    write!(archive, r#"<document>{style}<t:table t:name="s">{rows}</t:table></document>"#).unwrap();
+    archive.write_all(content.as_bytes()).unwrap();
     archive.finish().unwrap().into_inner()
 }
 
@@ -66,18 +70,21 @@ fn record(kind: u16, numbers: &[u16], bytes: &[u8]) -> Vec<u8> {
     head.iter().chain(numbers).flat_map(|number| number.to_le_bytes()).chain(bytes.iter().copied()).collect()
 }
 
-/// Returns a workbook with one shared text in two records, a plain and a struck style, and the sheet `s`.
+/// Returns a workbook with one shared text in two records, and the sheet `s`. Its styles are plain, struck, and
+/// in 万.
 fn xls(text: [&str; 2], cells: &[Vec<u8>]) -> Vec<u8> {
     let begin = |part: u16| record(0x0809, &[0x0600, part], &[0; 12]);
     let end = || record(0x000a, &[], &[]);
     let font = |flags: u16| record(0x0031, &[200, flags], &[0; 12]);
     let style = |font: u16| record(0x00e0, &[font], &[0; 18]);
+    let pattern = record(0x041e, &[164, 2], &[1, b'0', 0, 0x07, 0x4e]);
+    let styles = [pattern, style(0), style(1), record(0x00e0, &[0, 164], &[0; 16])];
     let [first, second] = text.map(|part| format!("\0{part}").into_bytes());
     let globals = |offset: u16| {
         let sheet = record(0x0085, &[offset, 0, 0, 1], b"s");
         let texts = record(0x00fc, &[1, 0, 1, 0, text.concat().len() as u16], &first);
         let continued = record(0x003c, &[], &second);
-        [begin(0x05), font(0), font(0x08), style(0), style(1), sheet, texts, continued, end()].concat()
+        [begin(0x05), font(0), font(0x08), styles.concat(), sheet, texts, continued, end()].concat()
     };
     let stream = [globals(globals(0).len() as u16), begin(0x10), cells.concat(), end()].concat();
     let mut file = cfb::CompoundFile::create(Cursor::new(Vec::new())).unwrap();
@@ -109,4 +116,47 @@ fn an_xls_that_repeats_a_long_text_beyond_the_limit_is_refused() {
     assert!(open(&xls(["a", "b"], &cells)).is_ok());
     let half = "x".repeat(8_000);
     assert!(open(&xls([&half, &half], &cells)).is_err_and(|error| error.contains("need more than 96 MiB")));
+}
+
+#[test]
+fn an_ods_with_a_senseless_count_is_refused() {
+    for count in ["0", "-1", "x", "99999999999"] {
+        let row = format!(r#"<table-row number-rows-repeated="{count}"/>"#);
+        let cell = format!(r#"<table-row><table-cell number-columns-repeated="{count}"/></table-row>"#);
+        for rows in [row, cell] {
+            assert!(open(&ods(&rows)).is_err_and(|error| error.contains("-repeated is")), "{rows}");
+        }
+    }
+}
+
+#[test]
+fn an_ods_that_ends_early_is_refused() {
+    let whole = r#"<d><table name="s"/><table name="t"><table-row/></table></d>"#;
+    assert!(open(&packed(whole)).is_ok());
+    for length in 0..whole.len() {
+        assert!(open(&packed(&whole[..length])).is_err_and(|error| error.contains("damaged")), "{length}");
+    }
+}
+
+#[test]
+fn an_xls_with_a_damaged_record_is_refused() {
+    let too_few_ranges = record(0x00e5, &[2, 1, 2, 1, 1], &[]);
+    let unknown_text = record(0x00fd, &[0, 0, 0, 7, 0], &[]);
+    let swallows_the_end = vec![0xff, 0x7f, 4, 0];
+    for damaged in [too_few_ranges, unknown_text, swallows_the_end] {
+        let bytes = xls(["a", "b"], &[shared_text_cell(1), damaged.clone()]);
+        assert!(open(&bytes).is_err_and(|error| error.contains("is damaged")), "{damaged:?}");
+    }
+}
+
+#[test]
+fn a_unit_in_a_number_format_is_seen() {
+    let plain = r#"<table-cell value-type="currency" value="1"><p>¥1.00</p></table-cell>"#;
+    let scaled = r#"<table-cell value-type="float" value="1"><p>1万元</p></table-cell>"#;
+    let two_numbers = record(0x00bd, &[0, 0, 0, 6, 0, 2, 6, 0, 1], &[]);
+    for bytes in [ods(&format!("<table-row>{plain}{scaled}</table-row>")), xls(["a", "b"], &[two_numbers])] {
+        let mut workbook = open(&bytes).unwrap();
+        assert_eq!(values(&mut workbook), ["A1=1", "B1=1"]);
+        assert_eq!(workbook.appearance("s").unwrap().units, [((1, 1), "万")].into());
+    }
 }
