@@ -16,6 +16,7 @@ use world::clock::SystemClock;
 use super::files::pass_deadline;
 
 const HELD_USERS: usize = 100_000;
+const USERS_MAX: usize = 1_000_000;
 /// Winners whom nobody holds. Their payments show that payers are at work.
 const HONEST_WINNERS: usize = 20;
 const PAID_WITHIN: Duration = Duration::from_secs(900);
@@ -160,4 +161,20 @@ fn of_100_000_held_users_the_freed_winners_are_paid_once_and_the_others_money_la
 #[ignore = "long: all 100,000 held users win, and 50,000 are paid"]
 fn of_100_000_held_winners_half_are_freed_and_paid_once_and_the_rest_lapses() {
     hold_free_half_and_lapse(HELD_USERS);
+}
+
+#[test]
+#[ignore = "long: holds a million users"]
+fn a_list_of_a_million_users_is_held_and_a_longer_one_holds_nobody() {
+    let (review, _) = Review::after_an_event(HONEST_WINNERS);
+    let users: Vec<String> = (0..=USERS_MAX).map(|number| format!("bot-{number}")).collect();
+    let file = review.build.with_file_name("too-long.txt");
+    fs::write(&file, users.join("\n")).expect("written");
+    let line = format!("payout hold --users {} --reason 刷单 --yes", path(&file));
+    review.types(&line).says(2, &["more than 1,000,000 ids", "split it"]);
+
+    let held = review.run_on_list("hold", &users[..USERS_MAX]);
+    assert_eq!(held["users"], USERS_MAX);
+    assert_eq!(held["held_before"], 0);
+    assert_eq!(review.run_on_list("hold --dry-run", &users[1..])["held_before"], USERS_MAX - 1);
 }

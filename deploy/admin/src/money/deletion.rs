@@ -167,14 +167,11 @@ impl CheckedDeletion {
         let Sources { kv, clock, .. } = money.sources();
         let build = money.manifest().build;
         let request = DeleteRequest { archive: archive.signed().clone(), accept };
-        let checked = match request.check(&**kv, build, clock.now()).await {
-            Ok(_) => check_current(archive, connected, &**kv).await,
-            Err(error) => Err(error),
+        let check = async {
+            request.check(&**kv, build, clock.now()).await?;
+            check_current(archive, connected, &**kv).await
         };
-        // An interrupted attempt, or another treasurer's, may have erased the books. Then sending changes nothing.
-        if deletion::read(&**kv, build).await?.is_none() {
-            checked?;
-        }
+        check_unless_deleted(&**kv, build, Box::pin(check)).await?;
         Ok(CheckedDeletion { build, request })
     }
 
@@ -182,6 +179,17 @@ impl CheckedDeletion {
     pub async fn send(&self, connected: &Connected) -> Result<DeleteOutcome> {
         connected.command(|_| false, &path(self.build), (&self.request, false), "repeat the command").await
     }
+}
+
+/// Runs `check`, and ignores its failure if the build is deleted by then. An interrupted attempt, or another
+/// treasurer's, has erased the books that it read, and sending the request changes nothing.
+async fn check_unless_deleted(
+    kv: &dyn Kv,
+    build: BuildId,
+    check: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let checked = check.await;
+    if deletion::read(kv, build).await?.is_some() { Ok(()) } else { checked }
 }
 
 /// The nodes, by how far they have come with a deletion.
@@ -217,5 +225,50 @@ impl Progress {
     /// Returns true if every node that serves has freed its disk. None does before the groups are erased.
     pub fn is_done(&self) -> bool {
         !self.freed.is_empty() && self.working.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsvr::testing::LocalKv;
+    use payment::deletion::{DeletionRecord, Totals, deleted_key};
+    use ticket::control::FORMAT;
+    use ticket::digest::Digest;
+
+    use super::*;
+
+    const BUILD: BuildId = BuildId([1; 16]);
+
+    /// Checks [`BUILD`], whose books are gone, while another attempt deletes `build`.
+    async fn check_while_deleting(build: BuildId) -> Result<()> {
+        let kv = LocalKv::new(1);
+        let record = DeletionRecord {
+            format: FORMAT,
+            build,
+            event: "gala".to_owned(),
+            archive: Digest([3; 32]),
+            by: "ada".to_owned(),
+            at_ms: UnixMs(0),
+            totals: Totals::default(),
+            settled: Vec::new(),
+        };
+        let check = async {
+            records::compare_and_set(&kv, &deleted_key(build), None, &record, Vec::new())
+                .await
+                .expect("written");
+            Refunded::read(&kv, BUILD).await.map(drop)
+        };
+        check_unless_deleted(&kv, BUILD, Box::pin(check)).await
+    }
+
+    #[tokio::test]
+    async fn a_repeated_deletion_passes_although_the_books_are_erased() {
+        check_while_deleting(BUILD).await.expect("it is deleted");
+    }
+
+    #[tokio::test]
+    async fn the_deletion_of_another_build_excuses_nothing() {
+        let refusal = check_while_deleting(BuildId([2; 16])).await.expect_err("it has no books");
+        assert_eq!(refusal.kind, ErrorKind::NotFound);
     }
 }
