@@ -3,12 +3,15 @@
 //! Beancount infers missing legs and tolerances from the digits that it sees. So both legs are written, always
 //! with two decimals, and balances are asserted without tolerance.
 //!
-//! Invariant: account names hold only numbers of ours. Users' and sponsors' text appears only in strings.
+//! Invariant: account names hold only letters, digits and dashes. Other text appears only in strings.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::ops::RangeInclusive;
 
 use jiff::civil::Date;
 use payment::amended::{AmendmentSummary, SlotChange};
+use ticket::id::BatchId;
 use ticket::manifest::Manifest;
 use ticket::money::plain_yuan;
 use world::text::one_line;
@@ -17,15 +20,20 @@ use super::postings::{Account, Balances, Transaction};
 
 /// A date before every posting.
 const OPENED_ON: &str = "1900-01-01";
+const CHINESE: RangeInclusive<char> = '\u{4e00}'..='\u{9fa5}';
 
 /// The names of one build's accounts. They include the build's tag, so that several events fit into one book.
 pub struct Names {
     build: String,
+    codes: BTreeMap<BatchId, String>,
 }
 
 impl Names {
     pub fn of(manifest: &Manifest) -> Names {
-        Names { build: format!("Build{:08x}", u32::from_be_bytes(manifest.build.tag())) }
+        let build = format!("Build{:08x}", u32::from_be_bytes(manifest.build.tag()));
+        let codes =
+            manifest.batches.iter().filter_map(|entry| Some((entry.batch, entry.batch_code.clone()?)));
+        Names { build, codes: codes.collect() }
     }
 
     pub fn account(&self, account: Account) -> String {
@@ -37,7 +45,17 @@ impl Names {
             Account::Winners(batch) => (batch, "Winners"),
             Account::Refund(batch) => (batch, "Refund"),
         };
-        format!("Liabilities:Hongbao:{build}:Batch{batch}:{leaf}")
+        format!("Liabilities:Hongbao:{build}:{}:{leaf}", self.batch(batch))
+    }
+
+    /// Names a batch by its code. If characters have to be replaced, its number keeps similar codes apart.
+    fn batch(&self, batch: BatchId) -> String {
+        let Some(code) = self.codes.get(&batch) else { return format!("Batch{batch}") };
+        let plain = code.replace(
+            |character: char| !character.is_ascii_alphanumeric() && !CHINESE.contains(&character),
+            "-",
+        );
+        if plain == *code { format!("Batch-{code}") } else { format!("Batch{batch}-{plain}") }
     }
 
     pub fn openings(&self, manifest: &Manifest) -> String {
@@ -102,5 +120,13 @@ mod tests {
     #[test]
     fn a_string_cannot_end_early_or_span_lines() {
         assert_eq!(quoted("a\"\n2027-01-01 open \\"), r#""a\" 2027-01-01 open \\""#);
+    }
+
+    #[test]
+    fn an_account_has_its_batchs_code_and_no_two_share_a_name() {
+        let codes = (1..).map(BatchId).zip(["订单-7", "订单:7", "订单 7"].map(str::to_owned));
+        let names = Names { build: String::new(), codes: codes.collect() };
+        let shown = [1, 2, 3, 4].map(|batch| names.batch(BatchId(batch)));
+        assert_eq!(shown, ["Batch-订单-7", "Batch2-订单-7", "Batch3-订单-7", "Batch4"]);
     }
 }
