@@ -1,10 +1,32 @@
-//! Formats times and durations for operators, and suggests corrections for mistyped words.
+//! Formats times, durations, paths and events for operators, and suggests corrections for mistyped words.
+
+use std::path::Path;
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
 use world::UnixMs;
+use world::text::printable_line;
 
 pub use access_client::wire::date as timestamp;
+
+/// Names an event: its id, which commands take, and its name if that says more.
+pub fn event_title(id: &str, name: &str) -> String {
+    if name.is_empty() || name.eq_ignore_ascii_case(id) {
+        return printable_line(id);
+    }
+    printable_line(&format!("{id} \"{name}\""))
+}
+
+/// Quotes a path for a shell, if it needs that.
+pub fn quoted(path: &Path) -> String {
+    shell_word(&path.to_string_lossy())
+}
+
+/// Quotes a text for a shell, if it needs that.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-".contains(character));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
 
 /// Formats an instant for people, in the time zone with this IANA name, or else in UTC.
 pub fn local_time(at: UnixMs, timezone: &str) -> String {
@@ -38,4 +60,16 @@ pub fn nearest<'a>(known: &[&'a str], word: &str) -> &'a str {
         .iter()
         .min_by_key(|known| (is_other(known), strsim::levenshtein(known, word)))
         .expect("some words are known")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_events_name_follows_its_id_on_the_same_line() {
+        assert_eq!(event_title("gala", "新春\n红包雨"), r#"gala "新春\n红包雨""#);
+        assert_eq!(event_title("gala", "Gala"), "gala");
+        assert_eq!(event_title("gala", ""), "gala");
+    }
 }

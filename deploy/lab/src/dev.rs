@@ -157,7 +157,7 @@ fn show(status: &DevStatus) -> String {
     let office = match (&status.invitation, status.office.first()) {
         (Some(link), _) => format!("\noffice: {link}"),
         (None, Some(url)) => {
-            format!("\noffice: {url} (to sign in: hongbao person invite ada --role treasurer)")
+            format!("\noffice: {url} (to sign in: `hongbao person invite ada --role treasurer`)")
         }
         (None, None) => String::new(),
     };

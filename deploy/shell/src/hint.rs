@@ -3,11 +3,14 @@
 //! Libraries and nodes suggest a command in backticks, and know neither the caller's cluster nor the build
 //! directory. This adds both from the running command's own options.
 //!
-//! Invariant: a suggestion changes only if the result is a valid command line.
+//! Invariant: a suggestion changes only if the result is a valid command line, apart from values that the
+//! reader has to choose.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+pub use admin::text::quoted;
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
@@ -61,17 +64,18 @@ impl Invocation {
         while let Some((before, tail)) = rest.split_once(OPENING)
             && let Some((line, after)) = tail.split_once('`')
         {
-            let means_another = ANOTHER_BUILD.iter().any(|words| after.starts_with(words));
-            let line = self.complete_line(line).filter(|_| !means_another).unwrap_or_else(|| line.to_owned());
+            let means_another = ANOTHER_BUILD.iter().any(|words| after.starts_with(words))
+                && !after.starts_with(" for details");
+            let line = self.complete_line(line, means_another).unwrap_or_else(|| line.to_owned());
             completed.push_str(&format!("{before}{OPENING}{line}`"));
             rest = after;
         }
         completed + rest
     }
 
-    fn complete_line(&self, line: &str) -> Option<String> {
+    fn complete_line(&self, line: &str, means_another: bool) -> Option<String> {
         let line = line.replace(" --build DIR", " --build=DIR");
-        let mut words: Vec<&str> = line.split(' ').collect();
+        let mut words = split_words(&line);
         // With `--newest` the caller vouches for a directory, and so has to choose it.
         if OF_OTHERS.contains(&words[0]) || words.contains(&"--newest") {
             return None;
@@ -83,6 +87,9 @@ impl Invocation {
         let mut added = Vec::new();
         let needs_build = has_placeholder || option(command, "build").is_some_and(Arg::is_required_set);
         if needs_build && !words.contains(&"--build") {
+            if means_another {
+                return None;
+            }
             let may_mean_another = BEFORE_AN_EVENT.contains(&self.verb.as_str()) && words[0] != "deploy";
             added.push(("build", self.build.as_ref().filter(|build| build.is_dir() && !may_mean_another)?));
         }
@@ -95,7 +102,10 @@ impl Invocation {
         }
         let given = ["hongbao"].iter().chain(&words).map(|word| (*word).to_owned());
         let options = added.iter().map(|(long, path)| format!("--{long}={}", path.display()));
-        program.try_get_matches_from(given.chain(options)).ok()?;
+        let parsed = program.try_get_matches_from(given.chain(options));
+        if parsed.is_err_and(|error| error.kind() != ErrorKind::ValueValidation) {
+            return None;
+        }
         let options: Vec<String> =
             added.iter().map(|(long, path)| format!(" --{long} {}", quoted(path))).collect();
         Some(words.join(" ") + &options.concat())
@@ -122,9 +132,14 @@ pub fn name_build(path: &Path) {
     }
 }
 
-/// Quotes a path for a shell, if it needs that.
-pub fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-".contains(character));
-    if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+/// Splits a command line at the spaces outside the quotes that [`quoted`] writes. The words keep their quotes.
+fn split_words(line: &str) -> Vec<&str> {
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let ends_word = |character: char| {
+        is_quoted ^= character == '\'' && !is_escaped;
+        is_escaped = character == '\\' && !is_quoted;
+        character == ' ' && !is_quoted
+    };
+    line.split(ends_word).collect()
 }

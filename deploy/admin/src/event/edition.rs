@@ -15,6 +15,7 @@ use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event;
 use crate::event::distribute::{BuildDir, load_manifest};
+use crate::text::quoted;
 
 impl BuildDir {
     /// Returns the directories beside this one.
@@ -82,12 +83,31 @@ impl BuildDir {
         other.map_or(Ok(()), |event| Err(self.not_in_force(&event)))
     }
 
+    /// Says which directory holds an amendment to apply or to take back. No command chooses it, because a repeated
+    /// `--undo` would then take back a second amendment.
+    pub(crate) fn amendment_hint(&self, event: &EventRecord) -> String {
+        let editions = self.editions().unwrap_or_default();
+        let hint = |found: &BuildDir| {
+            let amendment = found.manifest.amendment()?;
+            let command = format!("hongbao deploy amend --build {}", quoted(&found.path));
+            if found.digest == event.manifest {
+                return Some(format!("`{command} --undo` takes back the one in force"));
+            }
+            let is_planned =
+                amendment.base == event.manifest && !event.steering.withdrawn.contains(&amendment.id);
+            is_planned.then(|| format!("`{command}` applies a planned one"))
+        };
+        let mut hints = vec!["make one with `hongbao plan amend`".to_owned()];
+        hints.extend(editions.iter().filter_map(hint));
+        hints.join("\n")
+    }
+
     /// Explains why this directory cannot be used, given that `event` runs another edition of its build.
     pub(crate) fn not_in_force(&self, event: &EventRecord) -> OpError {
-        let dir = self.path.display();
+        let dir = quoted(&self.path);
         let name = &event.event;
         let fix = match (self.find_in_force(event), event.edition().amendment) {
-            (Some(found), _) => format!("repeat the command with --build {}", found.path.display()),
+            (Some(found), _) => format!("repeat the command with --build {}", quoted(&found.path)),
             (None, Some(id)) => {
                 format!(
                     "pass the directory that `hongbao plan amend` wrote for amendment {id}. If it is lost, run \

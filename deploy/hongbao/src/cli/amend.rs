@@ -18,6 +18,7 @@ use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use clap::Args;
 use plan::{AmendOptions, AmendSummary};
+use shell::hint::quoted;
 use shell::options::{Place, Why, newest};
 use shell::output::{Format, print};
 use shell::planner::RequestedChanges;
@@ -97,7 +98,7 @@ pub async fn plan(args: PlanArgs, format: Format) -> Result<()> {
     warn(&summary);
     warn_if_refused(&connected, &build, &args.out).await;
     print(format, &summary, |summary| {
-        let out = args.out.display();
+        let out = quoted(&args.out);
         let next =
             format!("Next: `hongbao deploy push --build {out}`, then `hongbao deploy amend --build {out}`.");
         format!("{}\n\n{}\n{next}", diff::show(&summary.changes, &summary.timezone), show_minted(summary))
@@ -208,7 +209,7 @@ fn show_outcome(outcome: &EventOutcome, build: &BuildDir, undo: bool) -> String 
     let event = outcome.report.event.as_ref().filter(|event| event.manifest != build.digest);
     let other = event.and_then(|event| build.find_in_force(event));
     if undo {
-        let earlier = other.map(|earlier| format!("--build {}", earlier.path.display()));
+        let earlier = other.map(|earlier| format!("--build {}", quoted(&earlier.path)));
         let earlier = earlier.unwrap_or("the directory that it amended".to_owned());
         return format!("The amendment was taken back. Use {earlier} again, and back it up.");
     }
@@ -248,7 +249,7 @@ fn explain(failure: OpError, build: &BuildDir) -> OpError {
     if failure.kind != ErrorKind::Unavailable || !lacks_it {
         return failure;
     }
-    let cure = format!("run `hongbao deploy push --build {}` first", build.path.display());
+    let cure = format!("run `hongbao deploy push --build {}` first", quoted(&build.path));
     OpError::new(ErrorKind::Refused, format!("the nodes do not have this amendment yet: {cure}"))
 }
 

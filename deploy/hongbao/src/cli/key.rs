@@ -17,6 +17,7 @@ use admin::http::json_body;
 use admin::security::keys::names;
 use clap::{Args, Subcommand};
 use http::Method;
+use shell::hint::quoted;
 use shell::options::Target;
 use shell::output::{Format, confirm, print};
 use ticket::control::EventState;
@@ -142,7 +143,9 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     let report = answer.map_err(|error| error.if_unknown("look at `hongbao key list`, and repeat"))?;
     warn_of_silent(&connected, &event);
     for node in named.iter().filter(|_| verb == "revoke") {
-        let cure = format!("`hongbao tls revoke DIR/ca/issued/{node}-*.crt --reason stolen --force`");
+        let issued = operation.of.target.file()?.with_file_name("ca").join("issued");
+        let issued = if issued.is_dir() { quoted(&issued) } else { "DIR/ca/issued".to_owned() };
+        let cure = format!("`hongbao tls revoke {issued}/{node}-*.crt --reason stolen --force`");
         eprintln!(
             "hongbao: anyone with the certificate of {node} can still act as that node; to revoke it, run {cure}"
         );

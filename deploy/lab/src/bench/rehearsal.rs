@@ -60,7 +60,11 @@ async fn connect_to(dir: &Path) -> Result<Connected> {
     let down = nodes.iter().filter(|status| status.pid.is_none());
     let down: Vec<String> = down.map(|status| status.node.id.to_string()).collect();
     ErrorKind::Unavailable.unless(down.is_empty(), || {
-        format!("not running here: {}; run `hongbao dev up --dir {}`", down.join(", "), dir.display())
+        format!(
+            "not running here: {}; run `hongbao dev up --dir {}`",
+            down.join(", "),
+            shell::hint::quoted(dir)
+        )
     })?;
     connect(&Target { dir: Some(dir.to_owned()), cluster: None }).await
 }

@@ -191,7 +191,7 @@ async fn end(connected: &Connected, build: &BuildDir, event: &EventRecord) -> Re
         let report = money.reconcile(connected).await?;
         // People kill the nodes of a dev cluster and wipe their disks, so journals may have gaps.
         let credited = money.credit_pending(&report, &[FindingKind::Incomplete]).await;
-        let step = format!("hongbao reconcile run --credit --build {}", build.path.display());
+        let step = format!("hongbao reconcile run --credit --build {}", shell::hint::quoted(&build.path));
         credited.map_err(|error| error.prefixed(format_args!("the previous event needs `{step}`")))?;
     }
     money.refund(connected).await.map(drop)

@@ -13,7 +13,7 @@ use ticket::id::BuildId;
 use super::switch_log::{Directories, Switch};
 use crate::api::EventOutcome;
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, Result};
+use crate::error::{ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 
 /// Body of `POST /v1/amendment`.
@@ -39,10 +39,11 @@ pub struct AmendRequest {
 impl AmendRequest {
     /// Returns the request to switch `event` to the amendment in `build`. `Invalid` if that is an original.
     pub fn new(build: &BuildDir, event: &EventRecord) -> Result<AmendRequest> {
-        let hint = "make one with `hongbao plan amend`";
-        let amendment = build.manifest.edition().amendment;
-        let amendment = amendment
-            .context(ErrorKind::Invalid, format_args!("{} is no amendment: {hint}", build.path.display()))?;
+        let Some(amendment) = build.manifest.edition().amendment else {
+            let message =
+                format!("{} is no amendment: {}", build.path.display(), build.amendment_hint(event));
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        };
         Ok(AmendRequest {
             build: build.manifest.build,
             amendment,

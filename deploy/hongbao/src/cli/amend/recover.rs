@@ -6,6 +6,7 @@ use admin::error::Result;
 use admin::event::amend::{Recovered, recover};
 use clap::Args;
 use serde_json::json;
+use shell::hint::quoted;
 use shell::options::Place;
 use shell::output::{Format, print};
 use world::text::grouped;
@@ -36,6 +37,7 @@ pub async fn run(args: RecoverArgs, format: Format) -> Result<()> {
         "missing": missing,
     });
     print(format, &recovered, |_| {
+        let out = quoted(&args.out);
         let fetched = grouped(fetched_files);
         format!(
             "{out} holds plan {edition}; {fetched} ticket files came from the nodes.\nUse --build {out} from now on, and back it up."

@@ -107,6 +107,15 @@ fn a_suggestion_gets_the_callers_build_and_cluster() {
 }
 
 #[test]
+fn a_suggestion_with_quotes_or_a_value_to_choose_is_completed_too() {
+    let running = "hongbao refund run --build . --dir gala";
+    let push = r"deploy push --build 'ada'\''s new build'";
+    assert_eq!(completed(running, push), format!("{push} --dir gala"));
+    let close = completed(running, "deploy close --grace TIME --build DIR");
+    assert_eq!(close, "deploy close --grace TIME --build . --dir gala");
+}
+
+#[test]
 fn a_suggestion_for_another_person_or_event_stays_as_it_is() {
     for suggestion in ["approve 5f2a91c0", "money catch-up --build DIR --newest", "plan build"] {
         assert_eq!(completed("hongbao refund run --build . --dir gala", suggestion), suggestion);

@@ -109,7 +109,7 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
     let in_force = format!(
         "The amendment is in force. Back up {} now; --build {} leads to it.",
         build.path.display(),
-        place.build.display()
+        shell::hint::quoted(&place.build)
     );
     let result = if outcome.changed { in_force.as_str() } else { UNCHANGED };
     print(format, &shown, |_| format!("{}\n{result}", show_event(&outcome.report)))

@@ -14,6 +14,7 @@ use lab::dev;
 use serde::Serialize;
 use shell::cluster_dir::ports::{PORTS_PER_NODE, PortChoice, Ports};
 use shell::cluster_dir::{self, CERTIFICATE_DAYS, ClusterDir};
+use shell::hint::quoted;
 use shell::output::{Format, print};
 use world::NodeId;
 
@@ -206,9 +207,9 @@ impl Add {
         let mut steps = Vec::new();
         let only_stores = added.node.roles == [NodeRole::Voter].into();
         if self.builds.is_empty() && !only_stores {
-            let repack = if added.bundle.is_some() { " && hongbao cluster bundle" } else { "" };
+            let repack = if added.bundle.is_some() { ", then `hongbao cluster bundle`" } else { "" };
             steps.push(format!(
-                "If a build is deployed: hongbao deploy keys --build BUILD --node {id}{repack}"
+                "If a build is deployed: `hongbao deploy keys --build BUILD --node {id}`{repack}"
             ));
         }
         if added.bundle.is_some() {
@@ -216,13 +217,13 @@ impl Add {
                 format!("tar -xf {id}.tar -C /var/lib/hongbao && systemctl enable --now hongbao@{id}");
             steps.push(format!("Copy {id}.tar from {} to its machine. There: {start}", dir.path().display()));
         }
-        let builds = self.builds.iter().map(|build| build.display().to_string());
+        let builds = self.builds.iter().map(|build| quoted(build));
         let builds = builds.chain((self.builds.is_empty() && !only_stores).then(|| "BUILD".to_owned()));
-        steps.extend(builds.map(|build| format!("Send it its files: hongbao deploy push --build {build}")));
+        steps.extend(builds.map(|build| format!("Send it its files: `hongbao deploy push --build {build}`")));
         if added.node.groups.is_some() {
-            steps.push("Give it its share of the groups: hongbao kv rebalance".to_owned());
+            steps.push("Give it its share of the groups: `hongbao kv rebalance`".to_owned());
         }
-        steps.push("Check the cluster: hongbao doctor".to_owned());
+        steps.push("Check the cluster: `hongbao doctor`".to_owned());
         if added.node.has_users() {
             steps.push(format!("Add {} to the balancer", added.node.edge));
         }
