@@ -141,7 +141,18 @@ fn what_a_slot_has_left_is_carried_over_and_cannot_go_out_twice() {
     assert_eq!([0, 1].map(|slot| shown["slots"][slot]["total"]["amount_fen"].clone()), [0, 600_000]);
     assert_eq!(funded_fen(&cluster), 600_000);
     assert_eq!(cluster.json("slot list")["slots"][0]["carried_over"], true);
-    assert!(cluster.types("deploy push --build BUILD", &original).expect(0).err.contains("is outdated"));
+    let in_force = cluster.json("deploy status");
+    for line in ["deploy push --build BUILD -o json", "deploy status --build BUILD -o json"] {
+        let ran = cluster.types(line, &original).expect(0);
+        assert!(ran.err.contains("was amended; using"), "{}", ran.err);
+        assert_eq!(ran.json(), in_force);
+    }
+    assert!(cluster.types("deploy keys --build BUILD", &original).expect(0).err.contains(path(&amended)));
+    let terms = |dir: &Path| hongbao(&["plan", "terms", path(dir)]).expect(0).out;
+    assert_eq!(terms(&original), terms(&amended));
+    assert!(hongbao(&["plan", "show", path(&original)]).expect(0).err.contains(path(&amended)));
+    let undo = format!("deploy amend --build {} --undo", path(&amended));
+    cluster.types("deploy amend --build BUILD --undo --yes", &original).says(2, &[&undo]);
     start_soon(&cluster, "first").says(7, &["carried its remaining packets over"]);
 }
 

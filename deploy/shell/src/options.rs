@@ -128,6 +128,13 @@ pub fn newest(connected: &Connected, dir: &Path) -> Result<BuildDir> {
     Ok(announce(dir, newest))
 }
 
+/// Returns the directory that has replaced `dir` according to the directories' log. It needs no cluster, and
+/// leaves it to the command to report a directory that cannot be read.
+pub fn logged_successor(dir: &Path) -> Option<BuildDir> {
+    let named = BuildDir::load(Arc::new(RealDisk), dir).ok()?;
+    named.newest_logged().ok().filter(|newest| newest.digest != named.digest)
+}
+
 /// Verifies the archive of an event, and loads the directory with which that event ended.
 pub fn open_archive(file: &Path, dir: &Path) -> Result<(Arc<Archive>, BuildDir)> {
     let named = BuildDir::load(Arc::new(RealDisk), dir)?;
@@ -140,7 +147,8 @@ pub fn open_archive(file: &Path, dir: &Path) -> Result<(Arc<Archive>, BuildDir)>
     }
 }
 
-fn announce(named: &Path, used: BuildDir) -> BuildDir {
+/// Tells the user if a command uses another directory than the named one, and returns the used one.
+pub fn announce(named: &Path, used: BuildDir) -> BuildDir {
     if used.path != named {
         eprintln!("hongbao: {} was amended; using {}", named.display(), used.path.display());
         hint::name_build(&used.path);

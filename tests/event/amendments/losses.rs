@@ -83,8 +83,15 @@ fn the_oldest_directory_leads_a_restored_cluster_through_a_withdrawal_and_a_chai
         fs::remove_dir_all(gone).expect("deleted");
     }
 
+    // `deploy keys` must not find the newest directory, so that the catch-up has to send its keys.
+    let hidden = original.join("hidden");
+    fs::rename(&newest, &hidden).expect("moved");
     let new = restore(&old, &snapshot, &original);
-    new.types("money catch-up --build BUILD --yes", &original).says(0, &[path(&newest)]);
+    fs::rename(&hidden, &newest).expect("moved back");
+    let catch_up = || new.types("money catch-up --build BUILD --yes", &original);
+    catch_up().says(0, &[path(&newest)]);
+    // A repeat has nothing to reinstate, and still finds the directory.
+    catch_up().says(0, &[path(&newest)]);
     assert_eq!(funded_fen(&new), funded);
     new.types("resume --build BUILD --yes", &newest).expect(0);
     start_soon(&new, "first").expect(0);

@@ -87,7 +87,10 @@ pub fn catch_up<'a>(
         deletion::check_kept(&*sources.kv, account.build).await?;
         let others = directories::others(given, &options.with)?;
         let Some(restored) = restored::read(&*sources.kv, account.build).await? else {
-            return account_without_books(treasury, &others, options, account).await;
+            let build = if options.newest { given.clone() } else { given.newest_logged()? };
+            let treasury = treasury_of(connected, sources, &build)?;
+            account.dir = build.path;
+            return account_without_books(&treasury, &others, options, account).await;
         };
         let mut build = given.clone();
         if restored.holds_event() {
@@ -96,17 +99,32 @@ pub fn catch_up<'a>(
             let reinstated = reinstate(connected, given, wanted).await?;
             reinstated.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
             build = reinstated.build;
-            account.dir.clone_from(&build.path);
             account.amendments_applied = reinstated.applied;
             account.amendments_withdrawn = reinstated.withdrawn;
             account.plan_doubt = reinstated.doubt;
         }
-        let sources = Sources { build_dir: build.path.clone(), ..sources.clone() };
-        let treasury = Treasury::with(Money { sources, build: build.clone() }, &build);
+        if let Some(event) = records::event_of(&*sources.kv, account.build).await? {
+            // Nothing is reinstated for a past event, or one that has caught up, so its record names the plan.
+            if !options.newest && account.amendments_withdrawn.is_empty() {
+                build = build.successor(&event.record)?;
+            }
+            if !options.dry_run {
+                build.check_event(&event.record)?;
+            }
+        }
+        let treasury = treasury_of(connected, sources, &build)?;
+        account.dir = build.path;
         let run = Run { connected, treasury: &treasury, options, restored };
         run.run(&others, &mut account).await?;
         Ok(account)
     })
+}
+
+/// Returns the treasury of the directory that a catch-up logs in, which need not be the given one.
+fn treasury_of(connected: &Connected, sources: &Sources, build: &BuildDir) -> Result<Treasury> {
+    check_rehearsal(&connected.cluster, build)?;
+    let sources = Sources { build_dir: build.path.clone(), ..sources.clone() };
+    Ok(Treasury::with(Money { sources, build: build.clone() }, build))
 }
 
 /// Returns true if the cluster or a directory beside this one shows that the build's payouts have begun.
@@ -163,9 +181,6 @@ impl Run<'_> {
     async fn run(&self, others: &[BuildDir], account: &mut Account) -> Result<()> {
         let build = self.treasury.build();
         let money = self.treasury.money();
-        if let Some(event) = self.event().await?.filter(|_| !self.options.dry_run) {
-            build.check_event(&event)?;
-        }
         directories::gather(build, others)?;
         account.holds = Box::pin(self.replay_holds()).await?;
         money.collect_journals(self.connected).await?;

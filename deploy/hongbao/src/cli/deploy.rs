@@ -18,7 +18,7 @@ use admin::money::Money;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use shell::instant;
-use shell::options::{Place, Target, Why};
+use shell::options::{Place, Target, Why, announce, logged_successor, newest};
 use shell::output::{Format, print, table};
 use shell::progress::{self, for_each_node};
 use ticket::id::FileNo;
@@ -143,18 +143,7 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
         DeployCommand::Keys { place, node } => install_keys(&place, node, format),
         DeployCommand::Push { place, why } => {
             let (connected, build) = place.open_deployable()?;
-            let connected = why.give(connected);
-            let money = Money::connect(&connected, &build).await?;
-            admin::money::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
-            warn_if_outdated(&connected, &build).await;
-            let show = progress::of_push(connected.cluster.nodes.len());
-            let pushed = build.push_showing(&connected, &show).await?;
-            show_copies(&build.roster, &pushed, format)?;
-            // An amendment's amounts need its approval, so `deploy amend` loads them.
-            if build.manifest.amendments.is_empty() {
-                instant::load(&money, &build).await?;
-            }
-            Ok(())
+            Box::pin(push(&why.give(connected), &build, format)).await
         }
         DeployCommand::Activate { place, times, accept, consent, why } => {
             let (connected, build) = place.open_deployable()?;
@@ -168,7 +157,10 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
         DeployCommand::Status { target, build } => {
             let connected = target.connect()?;
             let roster = match build {
-                Some(dir) => BuildDir::load(Arc::new(RealDisk), &dir)?.roster,
+                // Nodes report their files also without a quorum.
+                Some(dir) => {
+                    newest(&connected, &dir).or_else(|_| BuildDir::load(Arc::new(RealDisk), &dir))?.roster
+                }
                 None => {
                     let (event, _) = admin::event::active(&connected).await?;
                     connected.get(&format!("/v1/builds/{}/roster", event.edition())).await?
@@ -179,18 +171,46 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
     }
 }
 
-/// Warns if an amendment has replaced this edition. Pushing it is allowed, because taking that back needs it.
-async fn warn_if_outdated(connected: &Connected, build: &BuildDir) {
-    let Ok((event, _)) = admin::event::active(connected).await else { return };
-    let is_replaced = event.steering.amendments.iter().any(|amendment| amendment.base == build.digest);
-    if is_replaced && let Err(outdated) = build.check_event(&event) {
+/// Pushes the named edition, which taking an amendment back needs, and then the one that has replaced it.
+async fn push(connected: &Connected, named: &BuildDir, format: Format) -> Result<()> {
+    let money = Money::connect(connected, named).await?;
+    admin::money::deletion::check_kept(&*money.sources().kv, named.manifest.build).await?;
+    let successor = successor(connected, named).await;
+    if successor.is_some() {
+        copies::judge(&named.push(connected).await?, &named.roster)?;
+    }
+    let build = successor.as_ref().unwrap_or(named);
+    let show = progress::of_push(connected.cluster.nodes.len());
+    let pushed = build.push_showing(connected, &show).await?;
+    show_copies(&build.roster, &pushed, format)?;
+    // An amendment's amounts need its approval, so `deploy amend` loads them.
+    if named.manifest.amendments.is_empty() {
+        instant::load(&money, named).await?;
+    }
+    Ok(())
+}
+
+/// Returns the directory that has replaced this one in the active event. Warns if it cannot be found.
+async fn successor(connected: &Connected, named: &BuildDir) -> Option<BuildDir> {
+    let (event, _) = admin::event::active(connected).await.ok()?;
+    if let Ok(found) = named.successor(&event)
+        && found.digest != named.digest
+    {
+        return Some(announce(&named.path, found));
+    }
+    let is_replaced = event.steering.amendments.iter().any(|amendment| amendment.base == named.digest);
+    if is_replaced && let Err(outdated) = named.check_event(&event) {
         eprintln!("hongbao: warning: {outdated}");
     }
+    None
 }
 
 /// Installs the keys for every node that it can. It warns of failures, and needs two zones to succeed.
 fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<()> {
     let (connected, build) = place.open_deployable()?;
+    // The named edition's keys are installed too: a restored snapshot may still run it.
+    let successor = logged_successor(&build.path).map(|found| announce(&build.path, found));
+    let editions: Vec<BuildDir> = [build].into_iter().chain(successor).collect();
     let mut installed = Vec::new();
     let mut refused = Vec::new();
     let mut nodes = connected.cluster.nodes.clone();
@@ -198,7 +218,9 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     connected.check_file_has(|known| only.map_or(!known.only_stores(), |node| node == known.id))?;
     nodes.retain(|known| connected.is_in_file(known) && only.is_none_or(|node| node == known.id));
     let outcomes = for_each_node(&nodes, "nodes have their keys", |node| {
-        build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())
+        editions.iter().try_for_each(|build| {
+            build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())
+        })
     });
     for (node, outcome) in nodes.iter().zip(outcomes) {
         match outcome {

@@ -15,6 +15,7 @@ use plan::{
     Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
+use shell::options::logged_successor;
 use shell::output::{Format, print, table};
 use shell::planner::{build, built, only_scheme, verified, verify, warned};
 use ticket::campaign::TaxRate;
@@ -160,6 +161,14 @@ impl Inputs {
 /// Runs `plan`. Exits with 2 for invalid input, 4 if the output exists, 7 if no cluster could serve the
 /// event, and 8 if verification fails.
 pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
+    if let PlanCommand::Show { dir, .. } = &command
+        && let Some(newest) = logged_successor(dir)
+    {
+        eprintln!(
+            "hongbao: warning: this plan was amended; the one in force is in {}",
+            newest.path.display()
+        );
+    }
     match command {
         PlanCommand::Init(args) => plan_init::run(args, format),
         PlanCommand::Check { inputs, backend } => check(&inputs, &backend, format),

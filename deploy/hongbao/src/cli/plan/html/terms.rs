@@ -11,6 +11,7 @@ use admin::text::local_time;
 use clap::Args;
 use plan::Overview;
 use serde::Serialize;
+use shell::options::{announce, logged_successor};
 use shell::output::{Format, print};
 use shell::planner::verified;
 use ticket::campaign::Prize;
@@ -41,7 +42,8 @@ pub(super) struct Published {
 
 /// Runs `plan terms`. Exits with 8 if the manifest, the budget or the script was altered.
 pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
-    let overview = plan::overview(&RealDisk, &args.dir).map_err(verified)?;
+    let newest = logged_successor(&args.dir).map(|newest| announce(&args.dir, newest).path);
+    let overview = plan::overview(&RealDisk, newest.as_ref().unwrap_or(&args.dir)).map_err(verified)?;
     let terms = overview.campaign().terms;
     let required =
         [("organiser", terms.organiser), ("contact", terms.contact), ("conditions", terms.conditions)];
