@@ -227,7 +227,7 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
     let asked = people.types("ada", &delete).says(7, &[archived["archive"].as_str().expect("an id")]);
     assert_eq!(people.cluster.json("event list")["events"][0]["state"], "refunded");
     people.approve("bob", &asked);
-    people.types("ada", &delete).says(0, &["event gala is deleted"]);
+    people.types("ada", &delete).says(0, &["event gala \"A trial\" is deleted"]);
 }
 
 /// The size of a node's data directory.

@@ -335,7 +335,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     cluster.types("pause --yes --event other", &build).expect(7);
     cluster.types("pause --yes --event gala", &build).expect(0);
     for line in ["status", "rules show"] {
-        cluster.types(line, &build).says(0, &["gala is paused until `hongbao resume"]);
+        cluster.types(line, &build).says(0, &["gala \"A trial\" is paused until `hongbao resume"]);
     }
     // Who won a packet before b1 knew gets it again.
     let mut others = 1_000..;

@@ -78,7 +78,8 @@ fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
     let later = settled_winnings(cluster, &build, 2..3);
     people.approve("bob", &people.types("ada", &release).expect(7));
     people.types("ada", &release).expect(0);
-    cluster.run("status").says(0, &["payouts of event gala are paused"]);
+    cluster.run("status").says(0, &["payouts of event gala \"A trial\" are paused"]);
+    cluster.run("payout status").says(0, &["event gala \"A trial\""]);
     people.types("eve", "payout resume --yes").says(5, &["eve has the role operator"]);
     let refused = people.types("ada", "payout resume --yes").says(7, &["which eve paused"]);
     people.approve("bob", &refused);
@@ -106,7 +107,9 @@ fn a_refused_and_a_blocked_payment_are_listed_with_their_reasons_and_paid_after_
     let reasons = [0, 1].map(|at| ["user", "reason"].map(|field| stuck[at][field].as_str().expect("text")));
     assert_eq!(reasons, [["2", "blocked"], ["1", "refused"]]);
     let order = stuck[0]["order"].as_str().expect("an order");
-    cluster.run(&format!("payout show {order}")).says(0, &["user 2 in event gala", "blocked", "note: "]);
+    cluster
+        .run(&format!("payout show {order}"))
+        .says(0, &["user 2 in event gala \"A trial\"", "blocked", "note: "]);
     assert_eq!(metric(&cluster, "b1", "hongbao_payout_fen", "state=\"owed\""), Some(won["1"]));
 
     cluster.wallet_faults("");

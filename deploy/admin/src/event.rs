@@ -5,6 +5,7 @@ pub mod copies;
 pub mod distribute;
 mod edition;
 pub mod issues;
+pub mod names;
 pub mod resources;
 
 use access::records;

@@ -32,6 +32,7 @@ use crate::api::{Accept, ActivateRequest, EventOutcome};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::json_body;
+use crate::text::event_title;
 
 /// Time that a node may need for each order and each file of a build that it activates.
 const ACTIVATION_PER_ENTRY: Duration = Duration::from_millis(1);
@@ -80,6 +81,11 @@ impl BuildDir {
     /// Returns the event's name for people, or its id if the signed script is lost.
     pub fn name(&self) -> String {
         self.name_in_script().unwrap_or_else(|| self.manifest.name().to_owned())
+    }
+
+    /// Returns the event's id with its name.
+    pub fn title(&self) -> String {
+        event_title(&self.manifest.event, &self.name())
     }
 
     fn name_in_script(&self) -> Option<String> {

@@ -20,6 +20,7 @@ pub mod trial;
 #[cfg(test)]
 pub(crate) mod testing;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -44,6 +45,7 @@ use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, Result};
 use crate::http::json_body;
 use crate::security::journal::End;
+use crate::text::event_title;
 
 /// Time after a deadline in which a payer with a slow clock may still send an order. Treasurers wait for it.
 pub const CLOCK_MARGIN: Duration = Duration::from_secs(60);
@@ -125,12 +127,28 @@ pub struct PayoutsReport {
     pub backend: Option<Backend>,
     /// The builds whose payouts have begun, the newest first.
     pub builds: Vec<BuildPayouts>,
+    /// The names of the builds' events. A node of release 0.2.0 sends none.
+    #[serde(default)]
+    pub names: BTreeMap<BuildId, String>,
     /// Absent until a payer has had work.
     pub lease: Option<Lease>,
     /// Absent unless the node that answers is a payer.
     pub payer: Option<PayerStatus>,
     /// Event time of the node that answers. Operators' clocks may be wrong.
     pub now_ms: UnixMs,
+}
+
+impl PayoutsReport {
+    /// Returns the name of a build's event, or else its id.
+    pub fn name<'a>(&'a self, payouts: &'a BuildPayouts) -> &'a str {
+        let terms = payouts.mandate.terms();
+        self.names.get(&terms.build).unwrap_or(&terms.event)
+    }
+
+    /// Returns the id of a build's event with its name.
+    pub fn title(&self, payouts: &BuildPayouts) -> String {
+        event_title(&payouts.mandate.terms().event, self.name(payouts))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -28,6 +28,7 @@ use self::payout::Payout;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, Result};
 use crate::money::support::{Opens, Support, Won};
+use crate::text::event_title;
 
 /// The states of opened packets that a report adds up.
 pub const STATES: [&str; 3] = ["credited", "pending", "rejected"];
@@ -68,6 +69,11 @@ impl<'a> History<'a> {
     pub fn event(&self) -> Option<&str> {
         let of_roster = self.roster.as_ref().map(|roster| roster.event.as_str());
         self.record.map(|record| record.event.as_str()).or(of_roster)
+    }
+
+    /// Returns the event's id with its name.
+    pub fn title(&self) -> Option<String> {
+        Some(event_title(self.event()?, self.record.map_or("", EventRecord::title)))
     }
 
     /// Describes it as JSON, with times as `time` writes them.

@@ -8,6 +8,7 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::deletion::{self, ASK_EVERY, CheckedDeletion, Progress, UNRELEASED};
 use admin::money::{Money, archive};
+use admin::text::event_title;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use payment::archive::Archive;
@@ -140,10 +141,10 @@ async fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
     let summary = archive.summary();
     // An event that release 0.1.0 replaced has left no record, and is shown in UTC.
     let record = access::records::event(archive).await?;
-    let timezone = record.map(|found| found.record.timezone).unwrap_or_default();
+    let (name, timezone) = record.map(|found| (found.record.name, found.record.timezone)).unwrap_or_default();
     let archived = format.time(summary.archived_ms, &timezone);
     print(format, &describe(archive, file), |_| {
-        let event = printable(&summary.event);
+        let event = event_title(&summary.event, &name);
         let findings = if summary.findings.is_empty() {
             "it reconciled without findings".to_owned()
         } else {
@@ -167,6 +168,7 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
     let connected = args.why.give(connected);
     let build = directory.manifest.build;
     let event = &directory.manifest.event;
+    let title = directory.title();
     let archive = archive::open(&directory, &args.archive)?;
     let money = Money::connect(&connected, &directory).await?;
     let mut outcome = describe(&archive, &args.archive);
@@ -182,7 +184,7 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
         let accept = args.accept.into_iter().collect();
         let deletion = CheckedDeletion::new(&money, &connected, &archive, accept).await?;
         let preview = format!(
-            "event {event}: {}\nEvery node would delete its files, keys, rows, purses and users' names for good. \
+            "event {title}: {}\nEvery node would delete its files, keys, rows, purses and users' names for good. \
              Only {} and the build directory would remain",
             totals(archive.summary().totals),
             args.archive.display()
@@ -195,7 +197,7 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
     }
     let progress = await_nodes(&connected, build, args.wait.flatten().unwrap_or(FREED_WITHIN)).await;
     outcome["nodes"] = json!(progress);
-    print(format, &outcome, |_| format!("event {event} is deleted{}", nodes_lines(&progress)))?;
+    print(format, &outcome, |_| format!("event {title} is deleted{}", nodes_lines(&progress)))?;
     if progress.is_done() {
         return Ok(());
     }

@@ -23,6 +23,7 @@ use payment::payout::sums::Sums;
 use payment::reconcile::statement::{StatedPayments, Statement};
 use payment::restored::{self, Restored};
 use serde_json::json;
+use shell::hint::quoted;
 use shell::options::Place;
 use shell::output::{Format, confirm, print, table};
 use shell::progress;
@@ -78,8 +79,9 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
     };
     let event = &build.manifest.event;
     if !args.yes && !args.dry_run {
+        let title = build.title();
         eprintln!(
-            "This books what happened to event {event} after the snapshot, and leaves its payouts paused.\n\
+            "This books what happened to event {title} after the snapshot, and leaves its payouts paused.\n\
              No node of the old cluster may run, and every treasurer's directory must be beside --build or named with --with."
         );
         confirm("event's id", event)?;
@@ -125,7 +127,7 @@ pub(crate) async fn if_nothing_was_paid(connected: &Connected, build: &BuildDir)
 
 async fn run_first(connected: &Connected, treasury: &Treasury) -> Result<()> {
     let build = treasury.build();
-    let command = format!("hongbao money catch-up --build {}", build.path.display());
+    let command = format!("hongbao money catch-up --build {}", quoted(&build.path));
     eprintln!("hongbao: the cluster was restored, so `{command}` runs first");
     let account = catch_up(connected, treasury, &CatchUpOptions::default()).await;
     let account = account.map_err(|error| error.prefixed(format!("`{command}`")))?;
@@ -262,7 +264,7 @@ fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
 }
 
 fn next_steps(account: &Account) -> Vec<String> {
-    let dir = account.dir.display();
+    let dir = quoted(&account.dir);
     let mut steps = vec!["Repeat the revocations and rules of the time after the snapshot.".to_owned()];
     steps.push(match &account.plan_doubt {
         _ if account.was_refunded => {

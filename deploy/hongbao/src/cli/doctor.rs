@@ -395,7 +395,7 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
                 checks.add(
                     "rules",
                     "nothing is degraded or switched off",
-                    rule_warnings(event, report.now_ms).map(warning),
+                    rule_warnings(connected, event, report.now_ms).await.into_iter().map(warning),
                 );
             }
             event.map(|event| event.edition())

@@ -13,7 +13,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
-use admin::text::{local_time, timezone};
+use admin::text::{event_title, local_time, timezone};
 use clap::Args;
 use payment::ledger::AccountKind;
 use payment::refund;
@@ -106,7 +106,8 @@ pub(super) fn show_event(report: &EventReport) -> String {
         let [start, end] = [slot.start_ms, slot.end_ms].map(|at| local_time(at, &event.timezone));
         format!("\n  {:<20} {start} to {end}", slot.id)
     });
-    let EventRecord { event, scheme, build, .. } = event;
+    let EventRecord { event, name, scheme, build, .. } = event;
+    let event = event_title(event, name);
     format!("event {event} scheme {scheme} build {build} is {state}{}", slots.collect::<String>())
 }
 
@@ -226,7 +227,8 @@ fn change_sentence(report: &EventReport, is_past: bool) -> String {
         }
         Ended => "no packets are issued or opened any more".to_owned(),
     };
-    format!("event {} (build {}) is {}: {meaning}", event.event, event.build, state.name())
+    let title = event_title(&event.event, &event.name);
+    format!("event {title} (build {}) is {}: {meaning}", event.build, state.name())
 }
 
 pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Result<String> {
@@ -245,7 +247,7 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
         "{credited} yuan are credited, {waiting} yuan wait for crediting, {left} yuan are in packets that nobody has opened"
     );
     let state = event.state_at(report.now_ms).name();
-    let event = &event.event;
+    let event = event_title(&event.event, &event.name);
     Ok(format!("event {event} is {state}: {issued}{money}"))
 }
 

@@ -120,7 +120,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     check_refund_is_due(&event, connected.event().await?.now_ms)?;
     let preview = async {
         if money.is_refunded().await? {
-            return Ok(format!("event {} is already refunded; nothing will change", event.event));
+            return Ok(format!("event {} is already refunded; nothing will change", build.title()));
         }
         let Outlook { fen, packets, batches } = money.outlook().await?;
         Ok(format!(
@@ -128,7 +128,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
             yuan(fen.get()),
             grouped(packets),
             grouped(batches),
-            event.event,
+            build.title(),
             event.state.name()
         ))
     };
@@ -143,7 +143,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     }
     consent.check(&event.event, Some(&build.manifest.event), preview).await?;
     let RefundOutcome { refunded_fen, was_refunded, statement } = money.refund_and_record(&connected).await?;
-    let statement = SponsorStatement::with_accounts(statement, &build.manifest);
+    let statement = SponsorStatement::with_accounts(statement, &build);
     let mut refund = statement.to_json();
     refund["refunded_fen"] = json!(refunded_fen);
     refund["already_refunded"] = json!(was_refunded);

@@ -13,6 +13,8 @@ use std::time::Duration;
 use admin::api::{EventReport, EventRequest, Step};
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::names::SponsorCodes;
+use admin::text::event_title;
 use clap::{Args, Subcommand};
 use node::event::sponsors;
 use node::event::steer::{differences, index_of};
@@ -135,6 +137,8 @@ pub struct Steering {
 #[derive(Serialize)]
 struct Steered {
     event: String,
+    #[serde(skip)]
+    title: String,
     version: u64,
     changed: bool,
     what: Vec<String>,
@@ -241,7 +245,9 @@ pub async fn steer(
                 );
             }
         }
-        let mut what = differences(&before, &after, outcome.report.now_ms);
+        let changes = differences(&before, &after, outcome.report.now_ms);
+        let codes = Box::pin(SponsorCodes::read(&connected, &after, &changes)).await;
+        let mut what: Vec<String> = changes.iter().map(|change| codes.apply(change)).collect();
         if !what.is_empty() {
             what.extend(caveat);
             what.extend(sponsor_caveats(&connected, &after, &step).await);
@@ -254,9 +260,10 @@ pub async fn steer(
             }
             what.extend(lost.iter().map(|loss| format!("takes from users: {loss}")));
         }
+        let title = event_title(&after.event, &after.name);
         let event = after.event;
         let version = after.steering.version;
-        Ok::<_, OpError>(Steered { event, version, changed: outcome.changed, what })
+        Ok::<_, OpError>(Steered { event, title, version, changed: outcome.changed, what })
     };
     if !steering.yes && !steering.dry_run {
         eprintln!("{}", sentence(&send(true).await?, true));
@@ -322,12 +329,12 @@ pub(super) async fn read_roster(connected: &Connected, event: &EventRecord) -> R
 }
 
 fn sentence(steered: &Steered, dry_run: bool) -> String {
-    let Steered { event, version, what, .. } = steered;
+    let Steered { title, version, what, .. } = steered;
     if what.is_empty() {
-        return format!("event {event} (version {version}) already has these settings; nothing changed");
+        return format!("event {title} (version {version}) already has these settings; nothing changed");
     }
     let tense = if dry_run { "would change" } else { "has changed" };
-    format!("event {event} (version {version}) {tense}:\n  {}", what.join("\n  "))
+    format!("event {title} (version {version}) {tense}:\n  {}", what.join("\n  "))
 }
 
 /// Reads the limits per user. If no node can give the plan, it warns and returns `None`: the rules are still
@@ -366,15 +373,21 @@ async fn show(target: &Target, group: &str, format: Format) -> Result<()> {
     if let Some(limits) = &limits {
         shown["user_limits"] = json!(limits);
     }
+    let keys: Vec<String> = rules.keys().cloned().collect();
+    let codes = Box::pin(SponsorCodes::read(&connected, &event, &keys)).await;
+    let title = event_title(id, &event.name);
     print(format, &shown, |_| {
         let limits = limits.as_ref().map(|list| format!("\n{}", limits::show(list))).unwrap_or_default();
-        let rows =
-            table(&["rule", "value"], rules.iter().map(|(rule, value)| [rule.clone(), value_text(value)]));
+        let rows = table(
+            &["rule", "value"],
+            rules.iter().map(|(rule, value)| [codes.apply(rule), value_text(value)]),
+        );
         let then = then.iter();
-        let then =
-            then.map(|(at, rule, value)| format!("\nfrom {} on: {rule} {}", time(*at), value_text(value)));
+        let then = then.map(|(at, rule, value)| {
+            format!("\nfrom {} on: {} {}", time(*at), codes.apply(rule), value_text(value))
+        });
         format!(
-            "event {id}, version {version}\n{rows}{}{limits}{}",
+            "event {title}, version {version}\n{rows}{}{limits}{}",
             then.collect::<String>(),
             pause_warning(&event, now)
         )

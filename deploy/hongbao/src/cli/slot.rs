@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use admin::api::{Figures, PageFigures, Step};
 use admin::error::Result;
+use admin::text::event_title;
 use clap::Subcommand;
 use node::event::steer::index_of;
 use serde_json::json;
@@ -127,7 +128,8 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         let carried =
             |id| format!("\nslot {id}: what it left was carried over, and is also planned in later slots");
         let carried: String = spent.map(|window| carried(&window.id)).collect();
-        format!("event {id} is {state}\n{}\n{legend}{carried}{pages}", table(&head, rows))
+        let title = event_title(id, &event.name);
+        format!("event {title} is {state}\n{}\n{legend}{carried}{pages}", table(&head, rows))
     })
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use admin::api::{EventReport, Step};
 use admin::error::Result;
+use admin::text::event_title;
 use clap::Subcommand;
 use serde::Serialize;
 use serde_json::json;
@@ -84,7 +85,11 @@ async fn list(target: &Target, format: Format) -> Result<()> {
     print(format, &shown, |_| {
         let head = ["id", "name", "state", "batches", "pages", "page views"];
         let rows = table(&head, sponsors.iter().map(row));
-        format!("event {}\n{rows}\npackets withheld so far: {}", event.event, grouped(withheld))
+        format!(
+            "event {}\n{rows}\npackets withheld so far: {}",
+            event_title(&event.event, &event.name),
+            grouped(withheld)
+        )
     })
 }
 

@@ -11,8 +11,9 @@ use admin::clients;
 use admin::cluster::health::{self, Judgements};
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::names::SponsorCodes;
 use admin::money::payout::{self, BuildPayouts, PayoutsReport, unpaid};
-use admin::text::local_time;
+use admin::text::{event_title, local_time, shell_word};
 use bytes::Bytes;
 use clap::Args;
 use http::Method;
@@ -74,7 +75,9 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
         let active = tokio::time::timeout(EVENT_WITHIN, admin::event::active(&connected)).await;
         if let Some((event, now)) = active.into_iter().flatten().next() {
             notes += &pause_warning(&event, now);
-            notes.extend(rule_warnings(&event, now).map(|what| format!("\nwarning: {what}")));
+            notes.extend(
+                rule_warnings(&connected, &event, now).await.iter().map(|what| format!("\nwarning: {what}")),
+            );
         }
         notes += &payout_lines(&connected).await;
     }
@@ -181,7 +184,7 @@ async fn payout_lines(connected: &Connected) -> String {
     for payouts in report.builds.iter().filter(|payouts| !payouts.is_over(report.now_ms)) {
         let unreleased = tokio::time::timeout(EVENT_WITHIN, payout::unreleased(connected, payouts)).await;
         let Ok(Ok(fen)) = unreleased else { break };
-        lines.extend(payout::unreleased_note(&payouts.mandate.terms().event, fen));
+        lines.extend(payout::unreleased_note(&report.title(payouts), fen));
     }
     lines.iter().map(|line| format!("\n{line}")).collect()
 }
@@ -190,7 +193,7 @@ async fn payout_lines(connected: &Connected) -> String {
 pub(super) fn payout_warnings(report: &PayoutsReport) -> Vec<String> {
     let warning = |payouts: &BuildPayouts| {
         let terms = payouts.mandate.terms();
-        let event = &terms.event;
+        let event = report.title(payouts);
         if payouts.mandate.paused.is_some() {
             return Some(format!("payouts of event {event} are paused until `hongbao payout resume`"));
         }
@@ -296,24 +299,34 @@ pub(super) fn pause_warning(event: &EventRecord, now: UnixMs) -> String {
         return String::new();
     }
     let until = event.steering.resumes_ms.map(|at| format!("{} or ", local_time(at, &event.timezone)));
-    format!("\nwarning: event {} is paused until {}`hongbao resume`", event.event, until.unwrap_or_default())
+    let title = event_title(&event.event, &event.name);
+    format!("\nwarning: event {title} is paused until {}`hongbao resume`", until.unwrap_or_default())
 }
 
 /// Describes what is degraded, switched off or stopped, and until when. An ended event has no such warnings.
-pub(super) fn rule_warnings(event: &EventRecord, now: UnixMs) -> impl Iterator<Item = String> {
-    let courses = event.steering.rules.courses(now).into_iter().filter(|_| event.state != EventState::Ended);
-    courses.filter_map(|(rule, course)| {
+pub(super) async fn rule_warnings(connected: &Connected, event: &EventRecord, now: UnixMs) -> Vec<String> {
+    if event.state == EventState::Ended {
+        return Vec::new();
+    }
+    let courses = event.steering.rules.courses(now);
+    let rules: Vec<String> = courses.keys().cloned().collect();
+    let codes = Box::pin(SponsorCodes::read(connected, event, &rules)).await;
+    let warnings = courses.into_iter().filter_map(|(rule, course)| {
+        let rule = codes.apply(&rule);
         let value = value_text(&course.first()?.1);
         let cure = match rule.strip_prefix("switch.") {
             Some(name) if value == "off" => format!("`hongbao switch set {name} on`"),
             None if rule == "degrade" && value != "L0" => "`hongbao degrade set L0`".to_owned(),
-            None if value == STOPPED => format!("`hongbao sponsor resume {}`", sponsor_of(&rule)?),
+            None if value == STOPPED => {
+                format!("`hongbao sponsor resume {}`", shell_word(sponsor_of(&rule)?))
+            }
             _ => return None,
         };
         let subject = sponsor_of(&rule).map_or_else(|| rule.clone(), |id| format!("sponsor {id}"));
         let until = course.get(1).map(|(at, _)| format!("{} or ", local_time(*at, &event.timezone)));
         Some(format!("{subject} is {value} until {}{cure}", until.unwrap_or_default()))
-    })
+    });
+    warnings.collect()
 }
 
 /// Describes a failover or drain of the node's zone that is still in force.

@@ -20,9 +20,11 @@ use crate::payouts::reports;
 const READ_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn report(admin: &AdminContext) -> Result<PayoutsReport> {
+    let builds = reports::builds(&*admin.kv).await?;
     Ok(PayoutsReport {
         backend: admin.backend(),
-        builds: reports::builds(&*admin.kv).await?,
+        names: reports::names(&admin.mirror.records().unwrap_or_default(), &builds),
+        builds,
         lease: lease::read(&*admin.kv).await?,
         payer: admin.payer.as_ref().map(|payer| payer.status()),
         now_ms: admin.clock.now(),

@@ -2,6 +2,9 @@
 //!
 //! Invariant: no report holds the text with which a user confirms a payment.
 
+use std::collections::BTreeMap;
+
+use access::mirror::Records;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::payout::BuildPayouts;
 use kvsvr::api::Kv;
@@ -11,6 +14,7 @@ use payment::payout::purse::hold::Hold;
 use payment::payout::purse::{NoteKind, Purse};
 use payment::payout::store::{self, StoreError};
 use percent_encoding::percent_decode_str;
+use ticket::control::{EVENT_KEY, EventRecord, past_key};
 use ticket::id::BuildId;
 use ticket::user::Login;
 
@@ -22,6 +26,17 @@ pub(crate) async fn builds(kv: &dyn Kv) -> Result<Vec<BuildPayouts>> {
         builds.push(BuildPayouts { mandate, sums, held });
     }
     Ok(builds)
+}
+
+/// Returns the names of these builds' events, as far as the node's copy of the records has them.
+pub(crate) fn names(records: &Records, builds: &[BuildPayouts]) -> BTreeMap<BuildId, String> {
+    let read = |key: &str| Some(records.get::<EventRecord>(key).ok()??.record);
+    let name = |payouts: &BuildPayouts| {
+        let build = payouts.mandate.terms().build;
+        let event = read(&past_key(build)).or_else(|| read(EVENT_KEY))?;
+        (event.build == build).then(|| (build, event.title().to_owned()))
+    };
+    builds.iter().filter_map(name).collect()
 }
 
 pub(crate) async fn mandates(kv: &dyn Kv) -> Result<Vec<Mandate>> {

@@ -72,7 +72,7 @@ mod tests {
             sums: purse(state).sums(),
             held: purse(state).held(),
         }];
-        PayoutsReport { backend: None, builds, lease: None, payer: None, now_ms: DEADLINE }
+        PayoutsReport { backend: None, builds, names: [].into(), lease: None, payer: None, now_ms: DEADLINE }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use admin::error::{ErrorKind, OpError, Result};
+use admin::text::event_title;
 use finance::source::Source;
 use finance::winners::{self, Exported};
 use payment::refund::Part;
@@ -20,7 +21,7 @@ pub(super) async fn run(source: &Source, out: &Path, kind: FileKind, format: For
     for warning in warnings(&exported) {
         eprintln!("hongbao: {warning}");
     }
-    print(format, &exported, show)
+    print(format, &exported, |exported| show(exported, &source.name))
 }
 
 fn not_written(mut error: OpError, out: &Path) -> OpError {
@@ -57,8 +58,9 @@ fn warnings(exported: &Exported<'_>) -> Vec<String> {
     warnings
 }
 
-fn show(exported: &Exported<'_>) -> String {
+fn show(exported: &Exported<'_>, name: &str) -> String {
     let Exported { file, event, build, summary, .. } = exported;
+    let event = event_title(event, name);
     let sums = &summary.sums;
     let part = |part: Part| format!("{} yuan in {} packets", yuan(part.fen.get()), grouped(part.packets));
     let mut lines = vec![

@@ -112,7 +112,7 @@ pub(super) async fn run(args: &FinishArgs, format: Format) -> Result<()> {
         FinishOutcome::Stopped { mut report, objection } => {
             shown["report"] = args.write_report(procedure, &mut report).await?;
             let user_ids = money.user_ids(&report).await?;
-            print(format, &shown, |_| reconcile::show(&report, &user_ids, None, &plan.event.timezone))?;
+            print(format, &shown, |_| reconcile::show(&report, &user_ids, None, &build))?;
             Err(stopped(objection))
         }
         FinishOutcome::Archived { mut report, archive } => {
@@ -239,7 +239,7 @@ impl FinishArgs {
         format: Format,
     ) -> Result<()> {
         let build = procedure.build;
-        let statement = SponsorStatement::with_accounts(procedure.money.statement().await?, &build.manifest);
+        let statement = SponsorStatement::with_accounts(procedure.money.statement().await?, build);
         let archive_file = archive_in(&self.out, &build.manifest.event);
         let files = [WINNERS, STATEMENTS, LEDGER, REPORT].map(|name| self.out.join(name));
         let mut files: Vec<String> =

@@ -148,5 +148,6 @@ pub(super) fn show(report: &Report) -> String {
 fn show_file(StatementFile { name, lines, from_ms, until_ms }: &StatementFile) -> String {
     let ends = [("from", from_ms), ("until", until_ms)].into_iter();
     let ends = ends.filter_map(|(word, at)| Some(format!(" {word} {}", local_time((*at)?, CHINA))));
-    printable(&format!("{name}: {} lines, taken as complete{}", grouped(*lines), ends.collect::<String>()))
+    let noun = if *lines == 1 { "line" } else { "lines" };
+    printable(&format!("{name}: {} {noun}, taken as complete{}", grouped(*lines), ends.collect::<String>()))
 }

@@ -245,7 +245,7 @@ async fn conclude(
     let mut all = json!({ "report": with_ids, "credited_now": credited_now });
     payouts.add_to(&mut all);
     print(format, &all, |_| {
-        let mut text = show(&report, &user_ids, credited_now, &build.manifest.timezone);
+        let mut text = show(&report, &user_ids, credited_now, build);
         text.push_str(&provider_statement::show(&report));
         text.push_str(&payouts.show(&report, &build.manifest.timezone));
         // The failure below says it, unless it was accepted or something worse was found.
@@ -279,7 +279,12 @@ pub(crate) fn write_signed(report: &Value, build: &BuildDir, file: &Path) -> Res
     RealDisk.publish(file, &bytes).context(ErrorKind::Other, doing())
 }
 
-pub(crate) fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone: &str) -> String {
+pub(crate) fn show(
+    report: &Report,
+    user_ids: &UserIds,
+    credited_now: Option<u64>,
+    directory: &BuildDir,
+) -> String {
     let line = |batch: String, sponsor: &str, fen: [u64; 5]| {
         let [budget, credited, pending, refunded, unissued] = fen.map(yuan);
         [batch, sponsor.to_owned(), budget, credited, pending, refunded, unissued]
@@ -294,11 +299,14 @@ pub(crate) fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64
     let all = [totals.budget_fen, credited, pending, totals.refunded_fen, totals.unissued_fen];
     let head = ["batch", "sponsor", "budget", "credited", "pending", "refunded", "unissued"];
     let mut rows = table(&head, batches.chain([line("all".to_owned(), "", all)]));
-    rows.push_str(&amendments::show(&report.amendments, timezone));
-    let Report { event, scheme, build, .. } = report;
+    rows.push_str(&amendments::show(&report.amendments, &directory.manifest.timezone));
+    let Report { scheme, build, .. } = report;
+    let event = directory.title();
     let mut text =
         format!("event {event}, scheme {scheme}, build {build}\n{rows}\n{} mismatches", totals.mismatches);
-    text.extend(report.findings.iter().map(|finding| format!("\n  {}", describe(finding, user_ids))));
+    text.extend(
+        report.findings.iter().map(|finding| format!("\n  {}", describe(finding, &report.batches, user_ids))),
+    );
     if let Some(Accepted { kinds, reason }) = &report.accepted {
         let kinds: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
         text.push_str(&format!("\naccepted: {} ({reason})", kinds.join(", ")));

@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use admin::error::Result;
+use admin::event::distribute::BuildDir;
+use admin::event::names::event_name;
 use admin::money::support::Support;
+use admin::text::event_title;
 use payment::refund::{Part, Payouts, Shares, Statement};
 use serde_json::{Value, json};
 use shell::options::{Target, newest, open_archive};
 use shell::output::table;
-use ticket::manifest::Manifest;
 use ticket::money::yuan;
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
@@ -28,6 +30,8 @@ const SECOND_REFUND: &str =
 
 pub(crate) struct SponsorStatement {
     statement: Statement,
+    /// The event's name; empty if it is not known.
+    name: String,
     /// Accounts by sponsor id; `None` without the build directory.
     accounts: Option<BTreeMap<u32, BTreeSet<String>>>,
     /// The event's time zone; empty for UTC, as without the build directory.
@@ -35,9 +39,14 @@ pub(crate) struct SponsorStatement {
 }
 
 impl SponsorStatement {
-    pub fn with_accounts(statement: Statement, manifest: &Manifest) -> SponsorStatement {
-        let accounts = finance::sponsor::accounts(manifest);
-        SponsorStatement { statement, accounts: Some(accounts), timezone: manifest.timezone.clone() }
+    pub fn with_accounts(statement: Statement, build: &BuildDir) -> SponsorStatement {
+        let accounts = Some(finance::sponsor::accounts(&build.manifest));
+        SponsorStatement {
+            statement,
+            name: build.name(),
+            accounts,
+            timezone: build.manifest.timezone.clone(),
+        }
     }
 
     /// Reads the statement of a build, by default the active one. `build` is a directory or an id: support
@@ -50,14 +59,13 @@ impl SponsorStatement {
             (Some(dir), None) => {
                 let build = newest(&connected, dir)?;
                 build.check_edition(&connected).await?;
-                Ok(SponsorStatement::with_accounts(
-                    support.statement(&build.manifest).await?,
-                    &build.manifest,
-                ))
+                let statement = support.statement(&build.manifest).await?;
+                Ok(SponsorStatement::with_accounts(statement, &build))
             }
             (_, id) => {
                 let statement = support.statement_by_node(id).await?;
-                Ok(SponsorStatement { statement, accounts: None, timezone: String::new() })
+                let name = event_name(&connected, id).await.unwrap_or_default();
+                Ok(SponsorStatement { statement, name, accounts: None, timezone: String::new() })
             }
         }
     }
@@ -66,7 +74,7 @@ impl SponsorStatement {
     pub async fn of_archive(file: &Path, dir: &Path) -> Result<SponsorStatement> {
         let (archive, build) = open_archive(file, dir)?;
         let statement = admin::money::support::statement(&*archive, &build.manifest).await?;
-        Ok(SponsorStatement::with_accounts(statement, &build.manifest))
+        Ok(SponsorStatement::with_accounts(statement, &build))
     }
 
     /// Returns a sponsor's accounts; `None` without the build directory.
@@ -108,7 +116,7 @@ impl SponsorStatement {
     fn title(&self) -> String {
         match self.statement.event.as_str() {
             "" => String::new(),
-            event => format!("event {event}\n"),
+            event => format!("event {}\n", event_title(event, &self.name)),
         }
     }
 
@@ -150,7 +158,7 @@ mod tests {
             Statement { event, sponsors: vec![acme], total: Shares::default(), amendments: Vec::new() };
         let accounts =
             accounts.map(|own| BTreeMap::from([(4, own.iter().map(ToString::to_string).collect())]));
-        SponsorStatement { statement, accounts, timezone: String::new() }
+        SponsorStatement { statement, name: String::new(), accounts, timezone: String::new() }
     }
 
     #[test]
@@ -168,6 +176,8 @@ mod tests {
         let statement = of_acme(None);
         assert_eq!(statement.to_table().lines().next(), Some("event gala"));
         assert_eq!(statement.to_json()["event"], "gala");
+        let named = SponsorStatement { name: "新春".to_owned(), ..statement };
+        assert!(named.to_table().starts_with("event gala \"新春\"\n"));
     }
 
     #[test]

@@ -61,6 +61,7 @@ pub(super) async fn run(command: TermsCommand, format: Format) -> Result<()> {
     check_rehearsal(&connected.cluster, &build)?;
     let treasury = Treasury::connect(&connected, &build).await?;
     let event = &build.manifest.event;
+    let title = build.title();
     let zone = &build.manifest.timezone;
     let revision = match &command {
         TermsCommand::Extend { deadline, .. } => {
@@ -76,7 +77,7 @@ pub(super) async fn run(command: TermsCommand, format: Format) -> Result<()> {
     let describe =
         |terms: &Terms| format!("through {} until {}", terms.account(), local_time(terms.deadline_ms, zone));
     let preview =
-        format!("event {event} is paid {}\nit will be paid {}", describe(&before), describe(&after));
+        format!("event {title} is paid {}\nit will be paid {}", describe(&before), describe(&after));
     let changes = before != after && !options.dry_run;
     if changes {
         options.consent.check(event, Some(event), async { Ok(preview.clone()) }).await?;
@@ -91,7 +92,7 @@ pub(super) async fn run(command: TermsCommand, format: Format) -> Result<()> {
     });
     print(format, &shown, |_| match (options.dry_run, changes) {
         (true, _) => format!("{preview}\ndry run: nothing was changed"),
-        (false, false) => format!("event {event} is already paid {}", describe(&after)),
-        (false, true) => format!("event {event} is now paid {}; back up payout.json again", describe(&after)),
+        (false, false) => format!("event {title} is already paid {}", describe(&after)),
+        (false, true) => format!("event {title} is now paid {}; back up payout.json again", describe(&after)),
     })
 }

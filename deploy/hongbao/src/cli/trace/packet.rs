@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use admin::connection::Connected;
 use admin::error::{ErrorKind, Result};
+use admin::event::names::event_name;
 use admin::money::support::Support;
 use admin::money::user_report::payout::Payout;
 use admin::money::user_report::{deleted, words};
 use admin::money::users::shown;
-use admin::text::local_time;
+use admin::text::{event_title, local_time};
 use clap::Subcommand;
 use payment::row::{Reason, Row, RowState};
 use payment::trace::Trace;
@@ -48,6 +49,12 @@ pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
         Ok(Some(build)) => support.roster(*build).await.ok(),
         _ => None,
     };
+    let name = match &roster {
+        Some(roster) if format == Format::Table => {
+            event_name(&connected, Some(roster.build)).await.unwrap_or_default()
+        }
+        _ => String::new(),
+    };
     let payout = payout_of(&connected, &support, build, &trace).await;
     let timezone = format.timezone(&connected).await;
 
@@ -66,7 +73,7 @@ pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
     let purse = payout.report(now, &|at| format.time(at, &timezone));
     answer["payout"] = purse.clone();
     print(format, &answer, |_| {
-        let mut lines = vec![show(&trace, roster.as_ref(), &timezone)];
+        let mut lines = vec![show(&trace, roster.as_ref(), &name, &timezone)];
         lines.extend(trace.row.iter().flat_map(|row| show_payment(row, &payout, &purse)));
         printable(&lines.join("\n"))
     })?;
@@ -157,9 +164,9 @@ fn settled(trace: &Trace) -> Vec<Settled> {
     row.chain(rejections).collect()
 }
 
-fn show(trace: &Trace, roster: Option<&Roster>, timezone: &str) -> String {
+fn show(trace: &Trace, roster: Option<&Roster>, name: &str, timezone: &str) -> String {
     let mut title = format!("packet {}", trace.packet);
-    title.extend(roster.map(|roster| format!(" of event {}", roster.event)));
+    title.extend(roster.map(|roster| format!(" of event {}", event_title(&roster.event, name))));
     title.extend(words::sponsor(roster, trace.packet.batch).map(|sponsor| format!(", from {sponsor}")));
     let mut lines = vec![title];
 
@@ -223,14 +230,14 @@ mod tests {
 
     #[test]
     fn a_credited_packet_is_not_said_to_be_refunded_with_its_batch() {
-        let shown = show(&refunded_batch_with(json!("credited")), None, "");
+        let shown = show(&refunded_batch_with(json!("credited")), None, "", "");
         assert!(shown.ends_with("The money is credited to user oQx7k5."), "{shown}");
         assert!(!shown.contains("refund"), "{shown}");
     }
 
     #[test]
     fn a_rejection_is_explained() {
-        let shown = show(&refunded_batch_with(json!({ "rejected": "key_revoked" })), None, "");
+        let shown = show(&refunded_batch_with(json!({ "rejected": "key_revoked" })), None, "", "");
         assert!(shown.contains("key_revoked: operators revoked"), "{shown}");
         assert!(shown.ends_with("the sponsor has been refunded."), "{shown}");
     }

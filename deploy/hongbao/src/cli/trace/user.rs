@@ -84,7 +84,7 @@ pub async fn run(command: UserCommand, format: Format) -> Result<()> {
 fn show(user: &str, history: &History<'_>, report: &Value) -> String {
     let list = |field: &str| report[field].as_array().map_or(&[][..], Vec::as_slice);
     let event =
-        history.event().map_or_else(|| "an earlier event".to_owned(), |event| format!("event {event}"));
+        history.title().map_or_else(|| "an earlier event".to_owned(), |event| format!("event {event}"));
     let mut lines = vec![format!("user {user} in {event}, build {}", history.build)];
     if !history.opens.packets.is_empty() {
         let has_progress = list("packets").iter().all(|packet| packet["progress"].is_string());

@@ -306,7 +306,8 @@ impl Findings<'_> {
             let label =
                 observed.active_roster().map_or_else(|| id.to_string(), |roster| roster.sponsor_label(*id));
             let text = [&*format!("Sponsor {label} is stopped."), &*format!("赞助商 {label} 已停止投放。")];
-            self.add(Warning, "sponsor_stopped", text, &format!("sponsor resume {id}")).needs(Operator);
+            let resume = format!("sponsor resume {}", admin::text::shell_word(&label));
+            self.add(Warning, "sponsor_stopped", text, &resume).needs(Operator);
         }
         for slot in picture.slots.fresh().into_iter().flatten().filter(|slot| slot.is_behind) {
             let en =
@@ -326,7 +327,7 @@ impl Findings<'_> {
         let Some(report) = observed.payouts.fresh(at) else { return };
         for payouts in report.builds.iter().filter(|payouts| !payouts.is_over(report.now_ms)) {
             let terms = payouts.mandate.terms();
-            let event = &terms.event;
+            let event = report.name(payouts);
             if payouts.mandate.paused.is_some() {
                 let en = format!("Payouts of event {event} are paused.");
                 let zh = format!("活动 {event} 的付款已暂停。");

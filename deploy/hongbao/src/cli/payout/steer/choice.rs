@@ -7,7 +7,7 @@ use admin::connection::Connected;
 use admin::error::Result;
 use admin::event::distribute::BuildDir;
 use admin::money::payout::selection::Selection;
-use admin::money::payout::{self, BuildPayouts, PayoutsReport};
+use admin::money::payout::{self, PayoutsReport};
 use clap::Args;
 use shell::options::Target;
 use world::disk::RealDisk;
@@ -53,10 +53,4 @@ impl Choice {
         let dir = self.build.as_ref().map(|dir| BuildDir::load(Arc::new(RealDisk), dir)).transpose()?;
         Ok(Selection { event: self.event.clone(), build: dir.map(|dir| dir.manifest.build) })
     }
-}
-
-/// Returns words for a build: `event gala (build 5a…)`.
-pub(super) fn title(payouts: &BuildPayouts) -> String {
-    let terms = payouts.mandate.terms();
-    format!("event {} (build {})", terms.event, terms.build)
 }

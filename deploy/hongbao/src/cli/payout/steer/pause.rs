@@ -9,7 +9,7 @@ use shell::output::{Format, confirm, print};
 use ticket::money::yuan;
 use world::text::printable;
 
-use super::choice::{Choice, title};
+use super::choice::Choice;
 
 #[derive(Debug, Args)]
 pub struct Switch {
@@ -27,14 +27,18 @@ pub struct Switch {
 }
 
 /// Says what the command does, or would do, to a build.
-fn sentence(wanted: PayoutState, payouts: &BuildPayouts, is_done: bool) -> String {
+fn sentence(wanted: PayoutState, event: &str, payouts: &BuildPayouts, is_done: bool) -> String {
     let verb = match (wanted.changes(payouts), is_done) {
         (false, _) => "are already",
         (true, true) => "are now",
         (true, false) => "would be",
     };
     let left = yuan(unpaid(&payouts.sums).get());
-    printable(&format!("payouts of {} {verb} {}; {left} yuan are unpaid", title(payouts), wanted.name()))
+    let build = payouts.mandate.terms().build;
+    printable(&format!(
+        "payouts of event {event} (build {build}) {verb} {}; {left} yuan are unpaid",
+        wanted.name()
+    ))
 }
 
 pub(super) async fn run(switch: Switch, wanted: PayoutState, format: Format) -> Result<()> {
@@ -44,7 +48,8 @@ pub(super) async fn run(switch: Switch, wanted: PayoutState, format: Format) -> 
     }
     let (connected, report) = choice.read_unfinished().await?;
     let sentences = |is_done| {
-        let sentences = report.builds.iter().map(|payouts| sentence(wanted, payouts, is_done));
+        let sentences =
+            report.builds.iter().map(|payouts| sentence(wanted, &report.title(payouts), payouts, is_done));
         sentences.collect::<Vec<_>>().join("\n")
     };
     if !dry_run && !yes {

@@ -6,6 +6,7 @@ use admin::error::{ErrorKind, Result};
 use admin::money::payout;
 use admin::money::payout::rules::PurseRules;
 use admin::money::payout::selection::NOT_BEGUN;
+use admin::text::event_title;
 use clap::Args;
 use payment::payout::id::OrderId;
 use payment::payout::postponement::Postponement;
@@ -43,6 +44,7 @@ pub(super) async fn run(Show { id, choice }: Show, format: Format) -> Result<()>
         };
         let rules = PurseRules::new(connected.cluster.payout.as_ref(), &payouts.mandate, report.now_ms);
         let mut described = describe(&purse, &rules, &time);
+        described["event_name"] = report.name(payouts).into();
         described["paused"] = payouts.mandate.paused.is_some().into();
         described["unknown_order"] = json!(unknown_order(&purse, &id));
         purses.push(described);
@@ -101,6 +103,7 @@ fn describe(purse: &Purse, rules: &PurseRules, time: &dyn Fn(UnixMs) -> String) 
 fn show(purse: &Value) -> String {
     let text = |value: &Value| printable(value.as_str().unwrap_or_default()).replace('\n', " ");
     let [user, event, build, status] = ["user", "event", "build", "status"].map(|field| text(&purse[field]));
+    let event = event_title(&event, &text(&purse["event_name"]));
     let mut packets = purse["packets"].as_array().cloned().unwrap_or_default();
     let mut total = purse.clone();
     total["packet"] = "total".into();

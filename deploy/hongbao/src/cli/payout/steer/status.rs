@@ -11,6 +11,7 @@ use admin::money::payout::rules::PurseRules;
 use admin::money::payout::selection::NOT_BEGUN;
 use admin::money::payout::session::users;
 use admin::money::payout::{BuildPayouts, PayoutsReport, unreleased, unreleased_note};
+use admin::text::event_title;
 use clap::Args;
 use payment::payout::file::Tally;
 use payment::payout::mandate::{Grant, Pause};
@@ -46,6 +47,7 @@ pub(super) async fn run(Status { choice, stuck, limit }: Status, format: Format)
     let mut builds = Vec::new();
     for payouts in &report.builds {
         let mut build = describe(payouts, report.now_ms, &time);
+        build["event_name"] = report.name(payouts).into();
         // The purses are worth showing even if the accounts cannot be read.
         build["unreleased_fen"] = json!(unreleased(&connected, payouts).await.ok());
         if stuck {
@@ -156,6 +158,7 @@ fn show(status: &Value) -> String {
 fn show_build(build: &Value) -> String {
     let [event, id, state, backend, deadline] =
         ["event", "build", "state", "backend", "deadline"].map(|field| text(&build[field]));
+    let event = event_title(&event, &text(&build["event_name"]));
     let number = |field: &str| build[field].as_u64().unwrap_or_default();
     let ceiling = yuan(number("ceiling_fen"));
     let head = [
