@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kvsvr::api::Kv;
 use queue::api::{Cap, Count, NewMessage, Queue};
 use ticket::allowance::{Chances, Participant};
-use ticket::control::EventRecord;
+use ticket::control::{EventRecord, EventState};
 use ticket::id::{PacketId, SlotNo, UserId};
 use ticket::money::Fen;
 use ticket::open::{OpenKeyring, RecordError};
@@ -130,7 +130,10 @@ impl PacketOpener {
                 if matches!(late, Code::Expired | Code::Closed)
                     && let Some(opened) = self.ask_queue(user, packet, *slot, proof).await?
                 {
-                    return Ok(opened);
+                    // A batch outlives callers who gave up, and may have reached the queue after the refund.
+                    // Only settlement can tell.
+                    let has_ended = view.event.state == EventState::Ended;
+                    return if has_ended { Err(Code::Unknown) } else { Ok(opened) };
                 }
                 return self.ask_books(user, packet).await?.ok_or(late);
             }

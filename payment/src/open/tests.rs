@@ -279,11 +279,22 @@ async fn an_open_that_waits_for_settlement_is_told_so_when_the_time_is_over() {
     let late = UnixMs(2_501);
     setting.check(1, &own, late, Ok(true)).await;
     setting.check(1, &unopened, late, Err(Code::Expired)).await;
-    setting.see(setting.view(EventState::Ended));
+    setting.see(setting.view(EventState::Closed));
     setting.check(1, &own, NOW, Ok(true)).await;
     setting.check(1, &unopened, NOW, Err(Code::Closed)).await;
     let stats = setting.queue.stats().await.expect("it is there");
     assert_eq!(stats.accepted, 1, "a question was taken for an opening");
+}
+
+#[tokio::test]
+async fn an_ended_event_promises_nothing_for_an_opening_that_may_have_missed_the_refund() {
+    let setting = Setting::new();
+    setting.see(setting.view(EventState::Ended));
+    let ticket = setting.test.ticket(1, 3);
+    setting.check(1, &ticket, NOW, Err(Code::Closed)).await;
+    let delayed = message(&setting.test.opening(1, 3), &Limits::of(&setting.test.manifest));
+    setting.queue.enqueue(vec![delayed]).await.remove(0).expect("accepted");
+    setting.check(1, &ticket, NOW, Err(Code::Unknown)).await;
 }
 
 #[tokio::test]
