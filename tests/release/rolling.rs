@@ -26,6 +26,8 @@ const ATTEMPTS_MAX: usize = 9;
 const PAUSE: Duration = Duration::from_millis(200);
 /// Packets of each zone that must be opened after every step.
 const OPENS_PER_STEP: usize = 2;
+/// Exit code after a timeout, which asks to repeat the command.
+const OUTCOME_UNKNOWN: i32 = 12;
 const PAYOUT: &str = "\n[payout]\nbackend = \"file\"\n";
 const RELEASE: &str = "reconcile run --build BUILD --release --accept incomplete --reason upgraded -o json";
 
@@ -68,7 +70,9 @@ impl Upgrade {
         let settings = fs::read_to_string(dir.path().join("cluster.toml")).expect("readable");
         let upgrade = Upgrade { cluster: DevCluster::up_in(dir, &[]), from, old, build, settings };
         for line in ["keys", "push", &format!("activate --start-in {seconds} --slot 1800 --yes")] {
-            upgrade.run_old(&format!("deploy {line} --build {}", path(&upgrade.build))).expect(0);
+            let line = format!("deploy {line} --build {}", path(&upgrade.build));
+            let known = || Some(upgrade.run_old(&line)).filter(|ran| ran.code != OUTCOME_UNKNOWN);
+            eventually("the outcome is known", known).expect(0);
         }
         upgrade
     }

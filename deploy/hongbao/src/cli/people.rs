@@ -270,7 +270,7 @@ pub(super) async fn decline(Decline { id, target, reason }: Decline, format: For
     let declined: Approval =
         connected.command(|_| false, &path, (&request, false), "look at `hongbao approvals`").await?;
     if asked.state == ApprovalState::InUse {
-        eprintln!("hongbao: a step that has begun goes on; `hongbao payout pause` stops payments");
+        eprintln!("hongbao: what was released is still paid; `hongbao payout pause` stops payments");
     }
     print(format, &declined, |declined| format!("declined: {}", printable(&declined.deed)))
 }
