@@ -198,6 +198,21 @@ fn no_release_cuts_a_followers_delay_short_unless_it_is_told_to() {
 }
 
 #[test]
+fn a_finish_leaves_no_grant_whose_end_would_outdate_the_archive() {
+    let desk = Desk::at(DevCluster::up());
+    desk.types(LAUNCH).expect(0);
+    let follower = Background::start(&mut desk.command(&format!("{LAUNCH} --follow")));
+    let won = desk.win(1);
+    let payouts = || desk.cluster.json("payout status")["builds"][0].clone();
+    eventually("the follower has paid", || (payouts()["paid_fen"] == won).then_some(()));
+    drop(follower);
+    assert_eq!(payouts()["grants"].as_array().unwrap().len(), 1);
+
+    desk.types(&format!("{FINISH} --grace 0")).says(0, &["is finished"]);
+    assert_eq!(payouts()["grants"].as_array().unwrap().len(), 0);
+}
+
+#[test]
 fn edited_inputs_go_past_an_abandoned_launch_and_an_abandoned_amendment() {
     let desk = Desk::at(DevCluster::up_without_payouts());
     let build = "plan build --budget gala.csv --script gala.toml --scheme A --out build";

@@ -22,10 +22,11 @@ use crate::api::{EventRequest, Step};
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event;
 use crate::money::gate::{self, Gap, Objection};
-use crate::money::payout::{self, BuildPayouts};
+use crate::money::payout::{self, BuildPayouts, PayoutStep};
 use crate::money::release::{ReleaseOptions, ReleaseOutcome};
 use crate::money::{archive, deletion, restored};
 use crate::security::agenda::{AgendaStep, PayLimits};
+use crate::security::journal::{End, Outcome};
 
 /// The longest wait for which a person's command stays.
 pub const PATIENCE: Duration = Duration::from_secs(2 * 3_600);
@@ -95,6 +96,11 @@ fn new_grace_end(event: &EventRecord, grace_ms: Option<u64>, now: UnixMs) -> Opt
     }
 }
 
+/// Returns true if some treasurer has a grant to release.
+fn may_release(payouts: &BuildPayouts, now: UnixMs) -> bool {
+    payouts.mandate.grants.iter().any(|grant| grant.scope == Scope::Release && now < grant.until_ms)
+}
+
 impl<'a> Procedure<'a> {
     /// Checks that the event can be finished from this directory, and returns what is left. Changes nothing.
     pub fn plan_finish(self, options: &'a FinishOptions) -> Pending<'a, FinishPlan> {
@@ -159,6 +165,7 @@ impl<'a> Procedure<'a> {
                 self.step("refunding the sponsors");
                 Box::pin(self.money.refund_and_record(self.connected)).await?;
             }
+            Box::pin(self.end_grants(options.patience.min(FOLLOWER_ENDS_WITHIN))).await?;
             self.step("checking the final books");
             *report = self.money.reconcile(self.connected).await?;
             if let Err(objection) = gate::check(&report, &options.accept) {
@@ -241,16 +248,32 @@ impl<'a> Procedure<'a> {
         let started = Instant::now();
         while started.elapsed() < patience
             && let Some((payouts, now)) = self.payouts().await?
-            && payouts
-                .mandate
-                .grants
-                .iter()
-                .any(|grant| grant.scope == Scope::Release && now < grant.until_ms)
+            && may_release(&payouts, now)
             && !payout::unreleased(self.connected, &payouts).await?.is_zero()
         {
             sleep(LOOK_EVERY).await;
         }
         Ok(())
+    }
+
+    /// Gives up this treasurer's grant to release, and gives another's follower time to do so. The archive holds the
+    /// grants, so a follower that ended after it would make it outdated.
+    async fn end_grants(&self, patience: Duration) -> Result<()> {
+        if !self.has_releaser().await? {
+            return Ok(());
+        }
+        let end = End { outcome: Outcome::Done, message: String::new(), changes: Vec::new() };
+        let step = PayoutStep::Finish { scope: Scope::Release, end };
+        payout::request(self.connected, self.build.manifest.build, step, self.reason).await?;
+        let started = Instant::now();
+        while started.elapsed() < patience && self.has_releaser().await? {
+            sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    async fn has_releaser(&self) -> Result<bool> {
+        Ok(self.payouts().await?.is_some_and(|(payouts, now)| may_release(&payouts, now)))
     }
 
     async fn release(&self, report: &mut Report, options: &FinishOptions) -> Result<()> {

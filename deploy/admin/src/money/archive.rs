@@ -30,7 +30,7 @@ use crate::event::issues::Chunks;
 use crate::money::restored::check_caught_up;
 use crate::money::{Money, gate};
 
-const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive`";
+const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive --out FILE`";
 
 impl From<ArchiveError> for OpError {
     fn from(error: ArchiveError) -> OpError {

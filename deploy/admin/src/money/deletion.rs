@@ -81,7 +81,7 @@ impl DeleteRequest {
             format!("event {event} still owes its winners {} yuan: {hint}", balances.unpaid())
         })?;
         ErrorKind::Conflict.unless(balances.digest == summary.balances, || {
-            format!("money of event {event} has moved since it was archived: repeat `hongbao event archive`")
+            format!("money of event {event} has moved since it was archived: repeat `hongbao event archive --out FILE`")
         })?;
         let unreleased = balances.unreleased();
         if !unreleased.is_zero() {

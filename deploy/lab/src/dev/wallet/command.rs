@@ -164,7 +164,8 @@ impl Balances {
 
     fn show(&self) -> String {
         if self.balances.is_empty() {
-            return "no payments yet; `hongbao reconcile run --release` starts them".to_owned();
+            return "no payments yet; unless a follower runs, `hongbao reconcile run --release` starts them"
+                .to_owned();
         }
         let rows = self.balances.iter().take(ROWS_MAX);
         let rows = table(&["user", "yuan"], rows.map(|row| [row.payee.clone(), yuan(row.balance_fen.get())]));

@@ -43,7 +43,8 @@ pub(super) struct Published {
 /// Runs `plan terms`. Exits with 8 if the manifest, the budget or the script was altered.
 pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
     let newest = logged_successor(&args.dir).map(|newest| announce(&args.dir, newest).path);
-    let overview = plan::overview(&RealDisk, newest.as_ref().unwrap_or(&args.dir)).map_err(verified)?;
+    let dir = newest.as_ref().unwrap_or(&args.dir);
+    let overview = plan::overview(&RealDisk, dir).map_err(verified)?;
     let terms = overview.campaign().terms;
     let required =
         [("organiser", terms.organiser), ("contact", terms.contact), ("conditions", terms.conditions)];
@@ -51,11 +52,12 @@ pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
         required.iter().filter(|(_, text)| text.is_empty()).map(|(key, _)| *key).collect();
     if !missing.is_empty() {
         eprintln!(
-            "hongbao: warning: the terms are incomplete: set {} in [terms], and build again",
+            "hongbao: warning: the terms are incomplete: set {} in the workbook or in [terms] of the script, then \
+             build again, or amend a running event",
             missing.join(", ")
         );
     }
-    let deadline = BuildDir::load(Arc::new(RealDisk), &args.dir)?.payout_deadline()?;
+    let deadline = BuildDir::load(Arc::new(RealDisk), dir)?.payout_deadline()?;
     if deadline.is_none() {
         eprintln!(
             "hongbao: the terms name no payout deadline yet: repeat this command once payouts have begun"
