@@ -18,13 +18,13 @@ fuzz_target!(|stored: &[u8]| {
     if entry_from_pb(entry.clone()).is_err() {
         return;
     }
-    let Some(pb::entry::Payload::Normal(pb::Proposal { now_ms, commands, .. })) = entry.payload else {
+    let Some(pb::entry::Payload::Normal(pb::Proposal { now_ms, commands, level })) = entry.payload else {
         return;
     };
     let mut control = LocalMachine::new(ControlMachine(node::authority::journal::SYSTEM));
     let mut data = LocalMachine::new(DataMachine { procedure: BOOKS, group: 0, groups: 1 });
     let mut queue = LocalMachine::new(QueueMachine::new());
-    for command in (Proposal { now_ms, commands }).commands().map_while(Result::ok) {
+    for command in (Proposal { now_ms, level, commands }).commands().map_while(Result::ok) {
         let replies = [control.apply(&command), data.apply(&command), queue.apply(&command)];
         assert!(replies.iter().all(Result::is_ok), "{replies:?}");
     }

@@ -23,8 +23,8 @@ pub mod pb {
 
 pub const FORMAT: u8 = 1;
 
-/// Feature level of the entries that this version writes, and the highest level that it accepts.
-pub(crate) const LEVEL: u32 = 0;
+/// The highest feature level that this version accepts. Level 1 adds the queue's batches.
+pub const LEVEL: u32 = 1;
 
 /// Error for bytes or messages that cannot be decoded or are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -145,7 +145,7 @@ pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {
         EntryPayload::Normal(proposal) => {
             let now_ms = proposal.now_ms;
             let commands = proposal.commands.clone();
-            Payload::Normal(pb::Proposal { now_ms, commands, level: LEVEL })
+            Payload::Normal(pb::Proposal { now_ms, commands, level: proposal.level })
         }
         EntryPayload::Membership(membership) => Payload::Membership(membership_to_pb(membership)),
     };
@@ -161,8 +161,8 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, CodecError> {
         Payload::Normal(proposal) if proposal.level > LEVEL => {
             return Err(CodecError::Level { found: proposal.level });
         }
-        Payload::Normal(proposal) => {
-            EntryPayload::Normal(Proposal { now_ms: proposal.now_ms, commands: proposal.commands })
+        Payload::Normal(pb::Proposal { now_ms, level, commands }) => {
+            EntryPayload::Normal(Proposal { now_ms, level, commands })
         }
         Payload::Membership(membership) => EntryPayload::Membership(membership_from_pb(membership)?),
     };

@@ -43,6 +43,17 @@ pub trait Machine: Send + Sync + 'static {
     /// replica.
     fn carry_out(&mut self, txn: &mut Txn<'_>, at: At, command: Self::Command) -> Result<Bytes, EngineError>;
 
+    /// Writes what the commands of one entry have gathered in memory. It runs after the entry's last command,
+    /// before anything reads the machine. An error stops the replica.
+    fn end_entry(&mut self, _txn: &mut Txn<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Returns the feature level that a member must know to apply the command.
+    fn level(_command: &Bytes) -> u32 {
+        0
+    }
+
     /// Returns true if the command can be slow even when it is small. It then runs off the async scheduler,
     /// so that it does not delay other tasks.
     fn takes_long(_command: &Self::Command) -> bool {
@@ -106,6 +117,11 @@ impl<'a> Txn<'a> {
         let written: Vec<Bytes> = self.writes.range(&from, &to, false).map(|(key, _)| key.clone()).collect();
         written.into_iter().for_each(|key| self.delete(key));
         self.writes.emptied.push((from, to));
+    }
+
+    /// Counts the keys that were put or deleted. Each costs the engine one insert.
+    pub fn keys_written(&self) -> usize {
+        self.writes.len()
     }
 
     pub(crate) fn into_writes(self) -> Staged {

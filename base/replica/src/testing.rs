@@ -73,6 +73,7 @@ impl MemoryView {
     ) -> Result<Bytes, EngineError> {
         let mut txn = Txn::new(&*self);
         let reply = machine.apply(&mut txn, at, command)?;
+        machine.end_entry(&mut txn)?;
         self.commit_staged(txn.into_writes());
         Ok(reply)
     }

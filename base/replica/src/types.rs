@@ -1,7 +1,7 @@
 //! The types that openraft is instantiated with, for the whole crate.
 //!
 //! ```text
-//!   Proposal = group's clock | commands: (length u32 be, bytes) (length u32 be, bytes) ...
+//!   Proposal = group's clock | feature level | commands: (length u32 be, bytes) (length u32 be, bytes) ...
 //! ```
 //!
 //! Many commands share one log entry. An entry costs a round trip and a share of an fsync; a command adds
@@ -42,6 +42,8 @@ pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<TypeConf
 pub struct Proposal {
     /// The group's clock as the leader read it, milliseconds since the Unix epoch.
     pub now_ms: u64,
+    /// The highest feature level among the commands. A member that does not know it refuses the entry.
+    pub level: u32,
     pub commands: Bytes,
 }
 
@@ -54,7 +56,7 @@ pub struct FrameError {
 }
 
 impl Proposal {
-    /// Frames `commands` into one proposal, which must not exceed [`ENTRY_BYTES_MAX`].
+    /// Frames `commands` into one proposal of level 0, which must not exceed [`ENTRY_BYTES_MAX`].
     pub fn pack<'a>(now_ms: u64, commands: impl Iterator<Item = &'a [u8]> + Clone) -> Proposal {
         let size: usize = commands.clone().map(|command| 4 + command.len()).sum();
         assert!(size <= ENTRY_BYTES_MAX, "a proposal of {size} bytes was gathered");
@@ -64,7 +66,7 @@ impl Proposal {
             framed.put_slice(command);
         }
         assert!(framed.len() == size, "sizes are summed as they are written");
-        Proposal { now_ms, commands: framed.freeze() }
+        Proposal { now_ms, level: 0, commands: framed.freeze() }
     }
 
     /// Returns the commands in order, as slices of the same buffer. Stops after the first error.
@@ -118,7 +120,7 @@ mod tests {
         fn broken_framing_is_an_error_and_never_a_panic(
             bytes in prop::collection::vec(any::<u8>(), 0..64),
         ) {
-            let proposal = Proposal { now_ms: 0, commands: bytes.into() };
+            let proposal = Proposal { now_ms: 0, level: 0, commands: bytes.into() };
             prop_assert!(proposal.commands().count() <= 64);
         }
     }

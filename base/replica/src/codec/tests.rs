@@ -84,6 +84,16 @@ fn terms_and_indexes_near_their_end_are_refused() {
 }
 
 #[test]
+fn an_entry_keeps_its_feature_level() {
+    for level in 0..=LEVEL {
+        let proposal = pb::Proposal { level, ..pb::Proposal::default() };
+        let payload = Some(pb::entry::Payload::Normal(proposal));
+        let sent = pb::Entry { log_id: Some(pb::LogId::default()), payload };
+        assert_eq!(entry_to_pb(&entry_from_pb(sent.clone()).expect("a known level")), sent);
+    }
+}
+
+#[test]
 fn an_entry_of_a_later_feature_level_is_refused() {
     let proposal = pb::Proposal { level: LEVEL + 1, ..pb::Proposal::default() };
     let payload = Some(pb::entry::Payload::Normal(proposal));

@@ -139,7 +139,7 @@ async fn what_left_the_cache_is_read_from_the_engine_without_a_hole() {
 async fn the_cache_does_not_keep_the_buffer_that_a_small_entry_arrived_in() {
     let (_, _, mut store) = open(&SimDisk::new());
     let buffer = bytes::Bytes::from(vec![0; 16 << 10]);
-    let payload = EntryPayload::Normal(Proposal { now_ms: 0, commands: buffer.slice(..100) });
+    let payload = EntryPayload::Normal(Proposal { now_ms: 0, level: 0, commands: buffer.slice(..100) });
     store.blocking_append([Entry { payload, ..entry(0, "") }]).await.expect("durable");
     assert!(buffer.is_unique());
 }

@@ -20,20 +20,24 @@ use crate::machine::{At, Machine, PrefixView, Txn};
 use crate::state::keys::{self, Kind};
 use crate::state::read_cache::{CachedView, ReadCache};
 use crate::state::snapshot::{OutgoingSnapshot, StagedSnapshot};
-use crate::types::{LogId, SnapshotMeta, StoredMembership};
+use crate::types::{LogId, Proposal, SnapshotMeta, StoredMembership};
 use crate::watermark::{DurableNext, FlushedNext};
 
 /// Time that a short read waits for a run. Beyond it the read takes a snapshot of the engine, past the cache.
 const RUN_PATIENCE: Duration = Duration::from_micros(200);
 
 pub(crate) type Check = fn(&Bytes) -> Result<(), String>;
+type LevelOf = fn(&Bytes) -> u32;
 
 /// A [`Machine`] of any type: openraft is generic, and is compiled once for all machines, in this crate.
 pub(crate) trait AnyMachine: Any + Send + Sync {
     /// Returns [`Machine::check`], so that proposals are checked while the machine is locked.
     fn check(&self) -> Check;
+    /// Returns [`Machine::level`], for the same reason.
+    fn level_of(&self) -> LevelOf;
     fn restore(&mut self, view: &dyn View) -> Result<(), EngineError>;
     fn apply(&mut self, txn: &mut Txn<'_>, at: At, command: &Bytes) -> Result<Bytes, EngineError>;
+    fn end_entry(&mut self, txn: &mut Txn<'_>) -> Result<(), EngineError>;
     fn refusal(&self, reason: &str) -> Bytes;
 }
 
@@ -42,12 +46,20 @@ impl<M: Machine> AnyMachine for M {
         <M as Machine>::check
     }
 
+    fn level_of(&self) -> LevelOf {
+        <M as Machine>::level
+    }
+
     fn restore(&mut self, view: &dyn View) -> Result<(), EngineError> {
         Machine::restore(self, view)
     }
 
     fn apply(&mut self, txn: &mut Txn<'_>, at: At, command: &Bytes) -> Result<Bytes, EngineError> {
         Machine::apply(self, txn, at, command)
+    }
+
+    fn end_entry(&mut self, txn: &mut Txn<'_>) -> Result<(), EngineError> {
+        Machine::end_entry(self, txn)
     }
 
     fn refusal(&self, reason: &str) -> Bytes {
@@ -83,6 +95,7 @@ pub struct State {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) live: RwLock<LiveState>,
     pub(crate) check: Check,
+    level_of: LevelOf,
     pub(super) cache: Arc<ReadCache>,
     pub(super) flushed_next: FlushedNext,
     pub(super) current: Mutex<Option<Pinned>>,
@@ -142,8 +155,15 @@ impl State {
             in_force: AtomicU32::new(live.generation),
             applied_ms: AtomicU64::new(live.now.0),
             check: live.machine.check(),
+            level_of: live.machine.level_of(),
             live: RwLock::new(live),
         })
+    }
+
+    /// Packs commands into a proposal of the feature level that they need.
+    pub(crate) fn pack(&self, now: UnixMs, commands: &[Bytes]) -> Proposal {
+        let level = commands.iter().map(self.level_of).max().unwrap_or(0);
+        Proposal { level, ..Proposal::pack(now.0, commands.iter().map(Bytes::as_ref)) }
     }
 
     /// Returns the index below which entries are both applied and durable in the log, so never truncated.

@@ -330,6 +330,7 @@ impl LiveState {
             *room = left.unwrap_or(*room);
             replies.push(if left.is_some() { reply } else { Bytes::new() });
         }
+        self.machine.end_entry(txn)?;
         Ok(replies)
     }
 }

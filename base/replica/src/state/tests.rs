@@ -9,7 +9,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use world::GroupId;
+use world::{GroupId, UnixMs};
 
 use crate::codec::pb;
 use crate::engine::sim::{Faults, SimDisk, SimEngine};
@@ -94,7 +94,7 @@ async fn a_run_is_applied_and_the_clock_never_runs_backwards() {
 async fn entries_that_cannot_be_decoded_are_refused_and_stop_nobody() {
     let mut store = open(&SimDisk::new());
     let entry = |log_id, commands: Bytes| {
-        let proposal = Proposal { now_ms: 1, commands };
+        let proposal = Proposal { now_ms: 1, level: 0, commands };
         Entry { log_id, payload: EntryPayload::Normal(proposal) }
     };
     let good = Sums::add("a", 1);
@@ -345,4 +345,62 @@ fn very_many_keys_are_deleted_as_one_range_and_what_is_written_later_stays() {
     engine.write(batch).expect("healthy");
     let left: Vec<Bytes> = MemoryView::copy_of(&view).iter().map(|(key, _)| key.clone()).collect();
     assert_eq!(left, [0, 7, 10_001].map(number));
+}
+
+/// A machine that joins the commands of an entry into one key. The command `new` needs level 1.
+#[derive(Default)]
+struct Joiner(Vec<u8>);
+
+impl Machine for Joiner {
+    type Command = Bytes;
+
+    fn restore(&mut self, _view: &dyn View) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn decode(command: &Bytes) -> Result<Bytes, String> {
+        Ok(command.clone())
+    }
+
+    fn level(command: &Bytes) -> u32 {
+        u32::from(command.starts_with(b"new"))
+    }
+
+    fn refusal(_reason: &str) -> Bytes {
+        Bytes::new()
+    }
+
+    fn carry_out(&mut self, _txn: &mut Txn<'_>, _at: At, command: Bytes) -> Result<Bytes, EngineError> {
+        self.0.extend_from_slice(&command);
+        Ok(Bytes::new())
+    }
+
+    fn end_entry(&mut self, txn: &mut Txn<'_>) -> Result<(), EngineError> {
+        txn.put(std::mem::take(&mut self.0), Bytes::new());
+        Ok(())
+    }
+}
+
+fn open_joiner() -> StateStore {
+    StateStore::open(GROUP, SimEngine::open(&SimDisk::new()), Joiner::default()).expect("opens")
+}
+
+#[tokio::test]
+async fn each_entry_of_a_run_ends_by_itself() {
+    let mut store = open_joiner();
+    let state = store.handle();
+    let entry = |index, commands: [&'static str; 2]| {
+        let proposal = state.pack(UnixMs(1), &commands.map(Bytes::from));
+        Entry { log_id: id(index), payload: EntryPayload::Normal(proposal) }
+    };
+    apply(&mut store, vec![entry(1, ["a", "b"]), entry(2, ["c", "d"])]).await;
+    let keys: Vec<Bytes> = state.view(MemoryView::copy_of).iter().map(|(key, _)| key.clone()).collect();
+    assert_eq!(keys, ["ab", "cd"]);
+}
+
+#[test]
+fn a_proposal_has_the_highest_level_of_its_commands() {
+    let state = open_joiner().handle();
+    assert_eq!(state.pack(UnixMs(1), &["old", "old"].map(Bytes::from)).level, 0);
+    assert_eq!(state.pack(UnixMs(1), &["old", "new", "old"].map(Bytes::from)).level, 1);
 }
