@@ -63,6 +63,8 @@ pub struct Counts {
     pub reads: u64,
     /// Quorum rounds that the read barriers needed.
     pub read_rounds: u64,
+    /// Append requests that leaders have streamed to this member. Heartbeats are not among them.
+    pub appends_received: u64,
     /// Whole snapshots that a leader has sent.
     pub snapshots_received: u64,
 }

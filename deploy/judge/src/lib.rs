@@ -6,6 +6,7 @@
 pub mod books;
 pub mod crowd;
 pub mod device_faults;
+pub mod metrics;
 pub mod oracles;
 pub mod probe;
 pub mod request_log;

@@ -94,7 +94,14 @@ impl Group {
         Box::pin(async move { self.raft.trigger().elect(asking).await.map_err(unavailable) })
     }
 
-    pub(super) fn append_stream(&self, requests: Appends) -> Answers {
+    pub(super) fn append_stream(self: &Arc<Self>, requests: Appends) -> Answers {
+        // A stream must not keep a stopped member's state.
+        let group = Arc::downgrade(self);
+        let requests = requests.inspect(move |_| {
+            if let Some(group) = group.upgrade() {
+                group.counts.lock().appends_received += 1;
+            }
+        });
         let refusal: Arc<Mutex<Option<String>>> = Arc::default();
         let raft = self.raft.clone();
         let refused = Arc::clone(&refusal);

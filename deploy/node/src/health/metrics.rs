@@ -11,7 +11,7 @@ use std::time::Duration;
 use access::status::NodeStatus;
 use admin::api::{NodeReport, ZoneHealth};
 use admin::cluster::health::Judgements;
-use admin::config::SYSTEM_GROUP;
+use admin::config::{QUEUE_GROUPS_FROM, SYSTEM_GROUP};
 use admin::connection::votes;
 use futures_util::future::join_all;
 use queue::api::Stats;
@@ -51,6 +51,7 @@ impl AdminContext {
             tokio::join!(self.led_partitions(), read_builds(self), self.judged_zones(&report));
         write_zones(&mut page, &zones);
         write_queue(&mut page, queue);
+        self.write_batches(&mut page);
         write_builds(&mut page, &builds, self.clock.now());
         write_payer(&mut page, report.payer.as_ref());
         self.write_node(&mut page, &report);
@@ -107,6 +108,20 @@ impl AdminContext {
         }
         let nodes = ask_nodes(self).await;
         judge_zones(self, &nodes)
+    }
+
+    fn write_batches(&self, page: &mut Page) {
+        let calls: u64 = self.partitions.all().iter().map(|partition| partition.enqueue_calls()).sum();
+        let help = "Batches that producers have handed to this node's partitions.";
+        page.figure("hongbao_queue_enqueue_calls_total", help, calls);
+        let mut members = self.host.status();
+        members.retain(|member| member.group.0 >= QUEUE_GROUPS_FROM);
+        let entries: u64 = members.iter().map(|member| member.counts.proposals).sum();
+        let help = "Log entries that this node has committed as a partition's leader.";
+        page.figure("hongbao_queue_entries_total", help, entries);
+        let appends: u64 = members.iter().map(|member| member.counts.appends_received).sum();
+        let help = "Append requests that this node has received as a partition's follower.";
+        page.figure("hongbao_queue_appends_total", help, appends);
     }
 
     fn write_node(&self, page: &mut Page, report: &NodeReport) {
