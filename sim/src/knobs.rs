@@ -201,6 +201,8 @@ pub struct Knobs {
     pub moves: bool,
     /// True if users get rising allowances, and replay their old tokens.
     pub allowances: bool,
+    /// True if many users open packets at random moments, and the queue's work for them is counted.
+    pub steady_opens: bool,
 }
 
 impl Knobs {
@@ -280,6 +282,7 @@ impl Knobs {
             stops_sponsors: false,
             moves: false,
             allowances: false,
+            steady_opens: false,
         }
     }
 

@@ -220,7 +220,7 @@ fn knobs(seed: u64, options: &Options) -> Knobs {
         knobs.move_groups();
     }
     if options.what.scenario.is_some() {
-        knobs.pin(&options.what.with);
+        knobs.pin(&options.what.with, options.what.calm);
     }
     knobs.engine = options.what.engine.unwrap_or(knobs.engine);
     knobs

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use ticket::control::EventRecord;
@@ -25,6 +25,8 @@ pub struct RunState {
     /// `None` until the operators have read it. The crowd needs it to know its named users' numbers.
     pub name_key: Mutex<Option<ticket::user::NameKey>>,
     pub client_faults: ClientFaults,
+    /// Keys that all replicas of the queue's partitions have written or deleted.
+    pub queue_inserts: AtomicU64,
     evidence: Mutex<Evidence>,
     effects: Mutex<BTreeMap<String, u64>>,
     waiting: Mutex<String>,

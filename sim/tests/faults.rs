@@ -254,6 +254,21 @@ fn an_amended_event_holds_every_invariant_and_counts_its_amendments() {
 }
 
 #[test]
+fn opens_that_arrive_at_random_share_calls_entries_appends_and_inserts() {
+    let scenario = run("run --scenario event --calm --with steady-opens", &[("opens", 1_000)]);
+    let counts = play(&scenario).expect("the scenario holds")["faults"].take();
+    let count = |name: &str| counts[name].as_u64().unwrap_or_else(|| panic!("no {name} in {counts}"));
+    // About nine opens arrive in a tick. They need a call from each of three openers, one entry, and an append to
+    // each of two followers. Three replicas write each user's route, and a few keys for the entry.
+    let maximum_for_100_opens =
+        [("enqueue-calls", 42), ("queue-entries", 16), ("queue-appends", 36), ("queue-inserts", 600)];
+    for (name, maximum) in maximum_for_100_opens {
+        assert!(100 * count(name) <= maximum * count("opens"), "too many {name}: {counts}");
+    }
+    assert!(count("open-p99-ms") < 60, "{counts}");
+}
+
+#[test]
 fn groups_that_move_under_faults_hold_every_invariant() {
     check(vec![run("run --scenario event --moves --schedule moves.json", &[("groups-moved", 1)])]);
 }

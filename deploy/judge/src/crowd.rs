@@ -39,6 +39,12 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// First of the random streams that decide which device crashes and which request arrives twice.
 const FATES: u64 = 1 << 32;
 
+/// Draws the time between two independent arrivals, which has an exponential distribution.
+pub fn random_gap(chance: &mut Stream, mean: Duration) -> Duration {
+    let above_zero = 1.0 - chance.random::<f64>();
+    mean.mul_f64(above_zero.ln().abs())
+}
+
 /// A source of further tokens for users who already have one.
 pub trait Logins: std::fmt::Debug + Send + Sync {
     /// Returns the token with which the user at this index shakes next; `None` to keep the last one.
@@ -54,6 +60,8 @@ pub struct CrowdOptions {
     pub workers: usize,
     /// Shakes a second, all together; the crowd slows down when the servers do.
     pub shakes_per_second: u32,
+    /// True if the pauses between shakes are random, as between independent users. Otherwise they are equal.
+    pub arrives_at_random: bool,
     pub edges: Vec<String>,
     /// The same nodes' addresses for long links. If empty, users use HTTP.
     pub links: Vec<String>,
@@ -291,7 +299,9 @@ impl Worker {
                 if self.stop.load(Ordering::SeqCst) {
                     return;
                 }
-                next = (next + pause).max(tokio::time::Instant::now() - pause);
+                let gap =
+                    if self.options.arrives_at_random { random_gap(&mut self.chance, pause) } else { pause };
+                next = (next + gap).max(tokio::time::Instant::now() - pause);
                 tokio::time::sleep_until(next).await;
                 self.memory.users_active += u64::from(first_round);
                 self.shake_or_crash(*user, &mut crash).await;

@@ -3,10 +3,12 @@
 //! Invariant: the crowd knows only edge addresses and session tokens.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin::config::Node;
 use judge::crowd::{Crowd, CrowdOptions, Logins, Memory};
+use judge::metrics::QueueWork;
 use judge::probe::Witnesses;
 use ticket::id::UserId;
 use ticket::sign::SigningKey;
@@ -107,6 +109,7 @@ impl CrowdHost {
             greedy_one_in: self.knobs.greedy_one_in,
             workers,
             shakes_per_second,
+            arrives_at_random: self.knobs.steady_opens,
             edges: self.nodes.iter().map(|node| node.edge.clone()).collect(),
             links: links.collect(),
             openers: openers.iter().map(|node| node.edge.clone()).collect(),
@@ -147,6 +150,22 @@ impl CrowdHost {
             tokio::time::sleep(Duration::from_millis(until_ms.saturating_sub(time::elapsed_ms()))).await;
             crowd.finish().await
         }))
+    }
+
+    /// Counts the acknowledged opens, and the queue's work for them. A node that restarted has forgotten its part.
+    async fn count_work(&self, memory: &Memory) {
+        let shared = &self.shared;
+        shared.count("opens", memory.acked.len() as u64);
+        shared.count("open-p99-ms", memory.open_us.value_at_quantile(0.99).div_ceil(1_000));
+        shared.count("queue-inserts", shared.queue_inserts.load(Ordering::Relaxed));
+        match QueueWork::read(&sim_net(), &self.machines).await {
+            Ok(work) => {
+                shared.count("enqueue-calls", work.enqueue_calls);
+                shared.count("queue-entries", work.entries);
+                shared.count("queue-appends", work.appends);
+            }
+            Err(error) => tracing::info!(target: "sim::crowd", %error, "the queue's work is unknown"),
+        }
     }
 
     pub async fn run(self) -> turmoil::Result {
@@ -196,6 +215,9 @@ impl CrowdHost {
             shared.count("burst-shakes", extra.shakes.values().sum());
             shared.count("burst-opens", extra.acked.len() as u64);
             memory.merge(extra);
+        }
+        if self.knobs.steady_opens {
+            self.count_work(&memory).await;
         }
         shared.count("devices-failed", memory.crashed);
         shared.count("requests-arrived-twice", memory.sent_twice);

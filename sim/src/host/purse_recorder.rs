@@ -1,11 +1,13 @@
-//! Records every purse that a replica writes to its state engine.
+//! Records every purse that a replica writes to its state engine, and counts the queue's writes.
 //!
 //! Invariant: the evidence comes from the bytes that a node stores, not from a payer's reports. Replicas
 //! apply only committed entries, so whatever is recorded here is in the books for good.
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use admin::config::QUEUE_GROUPS_FROM;
 use admin::error::OpError;
 use bytes::Bytes;
 use node::process::storage::Storage;
@@ -13,6 +15,7 @@ use payment::payout::id::PURSES;
 use payment::payout::purse::Purse;
 use replica::engine::{Batch, Engine, EngineError, Op, View, Visit};
 use replica::host::Engines;
+use replica::state::machine_key;
 
 use crate::env::storage::SimStorage;
 use crate::env::time;
@@ -40,6 +43,10 @@ struct PurseRecorder {
 impl PurseRecorder {
     fn record(&self, batch: &Batch) {
         for op in batch.ops() {
+            let (Op::Put(key, _) | Op::Delete(key) | Op::DeleteRange(key, _)) = op;
+            if machine_key(key).is_some_and(|(group, _)| group.0 >= QUEUE_GROUPS_FROM) {
+                self.shared.queue_inserts.fetch_add(1, Ordering::Relaxed);
+            }
             // The store puts prefixes of its own before a key.
             if let Op::Put(key, value) = op
                 && key.windows(PURSES.len()).any(|part| part == PURSES)

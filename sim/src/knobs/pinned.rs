@@ -5,15 +5,28 @@
 
 use std::fmt;
 
+use admin::config::Raft;
 use clap::ValueEnum;
+use replica::config::ReplicaConfig;
 use world::ZoneId;
 
 use super::payouts::Releasing;
 use super::{DRILL_CLAIMS, HIGH_WATER_FAR, Knobs, SAFETY_MS, Scenario};
+use crate::drill::Slots;
+use crate::env::storage::SyncTimes;
 use crate::topology::Topology;
 
 const SLOTS: u32 = 3;
 const DEADLINE_AFTER_MS: u64 = 11_000;
+
+const STEADY_SHAKES_PER_SECOND: u32 = 500;
+/// Packets a second of each of the three batches. Together they outnumber the shakes.
+const STEADY_PACKETS_PER_SECOND: u32 = 200;
+const STEADY_USERS: u64 = 400;
+/// Calls under way: so many that an arrival rarely waits for an earlier answer.
+const STEADY_WORKERS: usize = 100;
+/// Length of the only slot, if there are no faults to wait for.
+const STEADY_SLOT_MS: u64 = 3_000;
 
 /// Feature of a fixed scenario that has no option of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -28,6 +41,8 @@ pub enum Feature {
     CrowdInB,
     /// Faults may last until the last slot ends.
     LongFaults,
+    /// Users open about 500 packets a second, at random moments, over fast lines and disks.
+    SteadyOpens,
 }
 
 impl fmt::Display for Feature {
@@ -52,13 +67,13 @@ impl Knobs {
     }
 
     /// Gives a plain run exactly these features. Call it last, because long slots and amendments draw some.
-    pub(crate) fn pin(&mut self, features: &[Feature]) {
+    pub(crate) fn pin(&mut self, features: &[Feature], is_calm: bool) {
         let has = |feature| features.contains(&feature);
         self.payouts.deadline_after_ms = has(Feature::Deadline).then_some(DEADLINE_AFTER_MS);
         self.crowd_at = features.iter().rev().find_map(|feature| match feature {
             Feature::CrowdInA => ZoneId::from_index(0),
             Feature::CrowdInB => ZoneId::from_index(1),
-            Feature::Deadline | Feature::Follower | Feature::LongFaults => None,
+            Feature::Deadline | Feature::Follower | Feature::LongFaults | Feature::SteadyOpens => None,
         });
         self.stops_sponsors = false;
         if has(Feature::Follower) {
@@ -69,5 +84,30 @@ impl Knobs {
             self.slots_at = Some(slots);
             self.safety_ms = slots.end_ms();
         }
+        if has(Feature::SteadyOpens) {
+            self.open_steadily(is_calm);
+        }
+    }
+
+    /// Loads one partition with opens. Lines and disks are fast, because slow ones fill batches by themselves.
+    fn open_steadily(&mut self, is_calm: bool) {
+        let mut slots = self.slots_to_the_end();
+        if is_calm && self.slots_at.is_none() {
+            slots = Slots { length_ms: STEADY_SLOT_MS, count: 1, ..slots };
+            self.slots = slots.count;
+            self.safety_ms = slots.end_ms();
+        }
+        let slots = *self.slots_at.get_or_insert(slots);
+        let seconds_each = u32::try_from(slots.length_ms.div_ceil(1_000)).expect("a run lasts seconds");
+        self.packets = [STEADY_PACKETS_PER_SECOND * seconds_each * slots.count; 3];
+        self.steady_opens = true;
+        self.shakes_per_second = STEADY_SHAKES_PER_SECOND;
+        self.users = STEADY_USERS;
+        self.crowd_workers = STEADY_WORKERS;
+        self.partitions = 1;
+        self.latency_ms = 0..=1;
+        self.syncs = SyncTimes { min_ms: 0, max_ms: 1, stall_ms: 0, ..self.syncs };
+        self.raft = Raft::default();
+        self.snapshot_every = ReplicaConfig::default().snapshot_every_entries;
     }
 }
