@@ -15,6 +15,11 @@ use bytes::Bytes;
 pub trait State {
     fn get(&self, key: &[u8]) -> Option<Bytes>;
 
+    /// Reads a key that is unlikely to be read again soon, so that it takes no room in the read cache.
+    fn get_uncached(&self, key: &[u8]) -> Option<Bytes> {
+        self.get(key)
+    }
+
     /// Returns the revision at which a key was last written. Data groups have none.
     fn revision(&self, _key: &[u8]) -> Option<i64> {
         None

@@ -160,7 +160,7 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
         return if row.is_of(opening) { Ok(Decision::default()) } else { reject(Reason::Duplicate) };
     }
     let no_amount = || StoredError::new("instant amount", packet, "wrong length");
-    let planned = state.get(&keyspace::instant(packet).key);
+    let planned = state.get_uncached(&keyspace::instant(packet).key);
     let planned = planned.map(|bytes| keyspace::parse_fen(&bytes).ok_or_else(no_amount)).transpose()?;
     let keys = key_list(state, packet.build_tag)?;
     // If the plan gave this packet another amount, somebody minted it anew with the build's keys.
@@ -272,7 +272,7 @@ fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
 /// Stores an amount that never changes. `what` begins the error for a conflicting amount.
 fn enter(state: &dyn State, key: Bytes, amount: Fen, what: impl FnOnce() -> String) -> Verdict {
     let value = keyspace::fen_value(amount.get());
-    match state.get(&key) {
+    match state.get_uncached(&key) {
         None => Ok(Decision::new(vec![(key, value)], Bytes::new())),
         Some(found) if found == value => Ok(Decision::default()),
         Some(_) => {
@@ -334,7 +334,7 @@ fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
 }
 
 fn row(state: &dyn State, packet: PacketId) -> Result<Option<Row>, StoredError> {
-    state.get(&keyspace::row(packet).key).map(|bytes| Row::decode(packet, &bytes)).transpose()
+    state.get_uncached(&keyspace::row(packet).key).map(|bytes| Row::decode(packet, &bytes)).transpose()
 }
 
 /// Returns the balance of this group's part of an account; `None` if nothing was ever posted there.

@@ -122,6 +122,11 @@ pub type Visit<'v> = &'v mut (dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v);
 pub trait View: Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
+    /// Reads a key that is unlikely to be read again soon, so that it takes no room in the read cache.
+    fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.get(key)
+    }
+
     /// Visits pairs with `from <= key < to` in order until `visit` breaks. An empty `to` is no upper bound.
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError>;
 }

@@ -130,12 +130,22 @@ struct Seen<'s> {
     failure: Cell<Option<EngineError>>,
 }
 
-impl State for Seen<'_> {
-    fn get(&self, key: &[u8]) -> Option<Bytes> {
-        get(self.view, key).unwrap_or_else(|error| {
+impl Seen<'_> {
+    fn note_failure(&self, read: Result<Option<Bytes>, EngineError>) -> Option<Bytes> {
+        read.unwrap_or_else(|error| {
             self.failure.set(Some(error));
             None
         })
+    }
+}
+
+impl State for Seen<'_> {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.note_failure(get(self.view, key))
+    }
+
+    fn get_uncached(&self, key: &[u8]) -> Option<Bytes> {
+        self.note_failure(self.view.get_uncached(&stored(key)))
     }
 
     fn holds(&self, partition: &[u8]) -> bool {

@@ -5,7 +5,7 @@
 //! Invariant: a pair of the current epoch and a current generation equals what the engine holds. Both change
 //! under the group's lock.
 //!
-//! Not here: scans and pinned views, which read from the engine.
+//! Not here: scans, pinned views and `get_uncached`, which read from the engine.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -120,6 +120,10 @@ impl View for CachedView<'_> {
         Ok(found)
     }
 
+    fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.engine.get(key)
+    }
+
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError> {
         self.engine.scan(from, to, reverse, visit)
     }
@@ -135,6 +139,7 @@ mod tests {
     use super::*;
     use crate::engine::Engine;
     use crate::engine::sim::{SimDisk, SimEngine};
+    use crate::machine::{PrefixView, Txn};
 
     proptest! {
         #[test]
@@ -191,6 +196,22 @@ mod tests {
         cache.clear();
         view.get(b"key").expect("healthy");
         assert_eq!(engine.0.load(Ordering::Relaxed), 3);
+    }
+
+    #[test]
+    fn a_machines_uncached_reads_see_its_writes_and_take_no_room() {
+        let engine = Asked::default();
+        let cache = ReadCache::new(100_000);
+        let cached = CachedView::new(&engine, &cache);
+        let group = PrefixView::new(&cached, "k".into());
+        let mut txn = Txn::new(&group);
+        assert_eq!(txn.get_uncached(b"ey"), Ok(Some("value".into())));
+        assert_eq!(txn.get_uncached(b"row"), Ok(None));
+        txn.delete_range("e".into(), "f".into());
+        txn.put("row", "new");
+        assert_eq!(txn.get_uncached(b"ey"), Ok(None));
+        assert_eq!(txn.get_uncached(b"row"), Ok(Some("new".into())));
+        assert_eq!(cache.pairs.len(), 0);
     }
 
     #[test]
