@@ -6,10 +6,18 @@
 //! because members replay their logs and must reach the same state.
 
 use std::any::Any;
+use std::array::TryFromSliceError;
 use std::cell::OnceCell;
 use std::error::Error;
 
 use bytes::Bytes;
+
+/// A stored balance: `None` if its key is absent, and an error unless its value is a big-endian `i64`.
+pub type Balance = Result<Option<i64>, TryFromSliceError>;
+
+pub(crate) fn decode_balance(value: Option<Bytes>) -> Balance {
+    value.map(|value| value[..].try_into().map(i64::from_be_bytes)).transpose()
+}
 
 /// The state of one group at the moment when it applies a command.
 pub trait State {
@@ -18,6 +26,11 @@ pub trait State {
     /// Reads a key that is unlikely to be read again soon, so that it takes no room in the read cache.
     fn get_uncached(&self, key: &[u8]) -> Option<Bytes> {
         self.get(key)
+    }
+
+    /// Reads one of [`Decision::balances`].
+    fn balance(&self, key: &[u8]) -> Balance {
+        decode_balance(self.get(key))
     }
 
     /// Returns the revision at which a key was last written. Data groups have none.
@@ -58,6 +71,10 @@ impl Witness {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub writes: Vec<(Bytes, Bytes)>,
+    /// New values of numbers that many commands change; only for data groups. A group writes each once for all
+    /// commands of a request, so read these keys only with [`State::balance`], and never name them in `writes`
+    /// or `deletes`.
+    pub balances: Vec<(Bytes, i64)>,
     /// Keys that are deleted after the writes.
     pub deletes: Vec<Bytes>,
     /// Prefixes whose keys are all deleted, before the writes. Only the procedure of a data group may name

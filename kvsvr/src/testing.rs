@@ -9,7 +9,7 @@ pub(crate) mod commands;
 mod faults;
 pub mod trio;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -163,16 +163,40 @@ impl LocalKv {
         translate::changes(response).map_err(KvError::Unavailable)
     }
 
+    /// Sends each group its commands in one request, as the client does.
+    fn execute_by_group(
+        &self,
+        commands: &[(u32, Bytes)],
+        witness: Option<&str>,
+    ) -> Vec<Result<Bytes, KvError>> {
+        let record = |key: &str| unserved::get(self.control.read().view(), key.as_bytes());
+        let witness = match witness.map(record).transpose() {
+            Ok(witness) => witness.flatten(),
+            Err(error) => return vec![Err(error); commands.len()],
+        };
+        let send = |group: u32| {
+            let own = commands.iter().filter(|(to, _)| *to == group);
+            let units = own.map(|(_, command)| native::Unit { command: command.clone(), ops: Vec::new() });
+            apply(&self.data[group as usize], units.collect(), witness.clone()).into_iter()
+        };
+        let mut replies = BTreeMap::new();
+        let answer = |(group, _): &(u32, Bytes)| {
+            let reply = replies.entry(*group).or_insert_with(|| send(*group)).next();
+            translate::command_answer(reply.expect("a unit has a reply"))
+        };
+        commands.iter().map(answer).collect()
+    }
+
     fn group_of(&self, partition: &[u8]) -> &DataGroup {
         &self.data[data_group(partition, self.data_groups()) as usize]
     }
 }
 
-fn apply(group: &DataGroup, unit: native::Unit, witness: Option<KeyValue>) -> Result<UnitReply, KvError> {
-    let command = store(&DataCommand { units: vec![unit], witness });
-    let reply = group.write().apply(&command).map_err(failed)?;
-    let mut replies = WriteResponse::decode(reply).expect("the machine's own reply").replies;
-    Ok(replies.pop().expect("a unit has a reply"))
+/// Applies units as one request.
+fn apply(group: &DataGroup, units: Vec<native::Unit>, witness: Option<KeyValue>) -> Vec<UnitReply> {
+    let command = store(&DataCommand { units, witness });
+    let reply = group.write().apply(&command).expect("memory does not fail");
+    WriteResponse::decode(reply).expect("the machine's own reply").replies
 }
 
 /// A watch over an in-memory machine. It reports only the newest write of each key, and no deletes.
@@ -247,8 +271,9 @@ impl Kv for LocalKv {
 
     async fn write(&self, units: Vec<Unit>) -> Vec<Result<UnitOutcome, KvError>> {
         let make = |unit: &Unit| {
-            let reply = apply(self.group_of(&unit.partition), translate::unit_to_wire(unit), None);
-            translate::unit_outcome(reply?)
+            let mut replies =
+                apply(self.group_of(&unit.partition), vec![translate::unit_to_wire(unit)], None);
+            translate::unit_outcome(replies.remove(0))
         };
         self.faults.many(units, |units| async move { units.iter().map(make).collect() }).await
     }
@@ -258,13 +283,7 @@ impl Kv for LocalKv {
         commands: Vec<(u32, Bytes)>,
         witness: Option<&str>,
     ) -> Vec<Result<Bytes, KvError>> {
-        let call = |(group, command): (u32, Bytes)| {
-            let record = |key: &str| unserved::get(self.control.read().view(), key.as_bytes());
-            let witness = witness.map(record).transpose()?.flatten();
-            let unit = native::Unit { command, ops: Vec::new() };
-            translate::command_answer(apply(&self.data[group as usize], unit, witness)?)
-        };
-        self.faults.many(commands, |commands| async move { commands.into_iter().map(call).collect() }).await
+        self.faults.many(commands, |commands| async move { self.execute_by_group(&commands, witness) }).await
     }
 
     async fn read(&self, keys: Vec<DataKey>) -> Result<Vec<Option<Bytes>>, KvError> {

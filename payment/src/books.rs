@@ -121,7 +121,7 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
             let record = keyspace::fund(tag, batch).key;
             let mut entered = enter(state, record, amount, || format!("batch {batch} was funded"))?;
             if !entered.writes.is_empty() {
-                entered.writes.extend(post(state, &Transfer::fund(tag, batch, amount)?)?);
+                entered.balances = post(state, &Transfer::fund(tag, batch, amount)?)?;
             }
             Ok(entered)
         }
@@ -183,17 +183,18 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
     let row = Row::of(opening, settled);
     assert!(row.user == user, "the row of {packet} changed: {row:?}");
     assert!(row.amount == amount, "the row of {packet} changed: {row:?}");
-    let mut writes = vec![(keyspace::row(packet).key, row.encode())];
-    if let Some(transfer) = Transfer::of_row(&row) {
-        writes.extend(post(state, &transfer?)?);
-    }
-    let is_posted = writes.len() == 3;
+    let balances = match Transfer::of_row(&row) {
+        Some(transfer) => post(state, &transfer?)?,
+        None => Vec::new(),
+    };
+    let is_posted = balances.len() == 2;
     assert!(
         is_posted == settled.accepted(),
         "{packet} is {}; its amount is posted: {is_posted}",
         settled.name()
     );
-    Ok(Decision::new(writes, Bytes::copy_from_slice(&settled.to_bytes())))
+    let writes = vec![(keyspace::row(packet).key, row.encode())];
+    Ok(Decision { balances, ..Decision::new(writes, Bytes::copy_from_slice(&settled.to_bytes())) })
 }
 
 fn is_refunded(state: &dyn State, packet: PacketId) -> Result<bool, StoredError> {
@@ -226,12 +227,14 @@ fn reinstate(state: &dyn State, opening: &Opening) -> Verdict {
     let row = Row::of(opening, RowState::Pending);
     let evidence = Rejection { reason, opening: former.opening() };
     assert!(Transfer::of_row(&former).is_none(), "the former row of {packet} holds money");
-    let mut writes = post(state, &Transfer::of_row(&row).expect("a pending row holds its amount")?)?;
-    assert!(writes.len() == 2, "the amount of {packet} is posted to {} accounts", writes.len());
-    writes.push((keyspace::row(packet).key, row.encode()));
-    // A row has no proof of its own to stand under.
-    writes.push((keyspace::rejected(packet, former.user, &proof).key, evidence.encode()));
-    Ok(Decision::new(writes, Bytes::new()))
+    let balances = post(state, &Transfer::of_row(&row).expect("a pending row holds its amount")?)?;
+    assert!(balances.len() == 2, "the amount of {packet} is posted to {} accounts", balances.len());
+    let writes = vec![
+        (keyspace::row(packet).key, row.encode()),
+        // A row has no proof of its own to stand under.
+        (keyspace::rejected(packet, former.user, &proof).key, evidence.encode()),
+    ];
+    Ok(Decision { writes, balances, ..Decision::default() })
 }
 
 /// Keeps an opening as evidence, beside the packet's row.
@@ -264,9 +267,9 @@ fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
         return Err(format!("packet {packet} is already {}, and cannot become {last}", row.state).into());
     }
     let transfer = if reason.is_none() { Transfer::credit } else { Transfer::release };
-    let mut writes = post(state, &transfer(packet, row.amount)?)?;
-    writes.push((keyspace::row(packet).key, row.with_state(last).encode()));
-    Ok(Decision::new(writes, Bytes::new()))
+    let balances = post(state, &transfer(packet, row.amount)?)?;
+    let writes = vec![(keyspace::row(packet).key, row.with_state(last).encode())];
+    Ok(Decision { writes, balances, ..Decision::default() })
 }
 
 /// Stores an amount that never changes. `what` begins the error for a conflicting amount.
@@ -291,15 +294,15 @@ fn adjust(state: &dyn State, tag: BuildTag, batch: BatchId, deposit: Deposit) ->
     if deposit.switch <= stored.switch {
         return Ok(Decision::default());
     }
-    let mut writes = vec![(key, keyspace::deposit_value(deposit))];
+    let mut adjusted = Decision::new(vec![(key, keyspace::deposit_value(deposit))], Bytes::new());
     if deposit.fen != stored.fen {
         if balance(state, Account { tag, batch, kind: AccountKind::Refunded })?.is_some() {
             return Err(format!("batch {batch} is refunded, so its deposit cannot change").into());
         }
         let transfer = if stored.fen < deposit.fen { Transfer::fund } else { Transfer::unfund };
-        writes.extend(post(state, &transfer(tag, batch, Fen::new(deposit.fen.abs_diff(stored.fen)))?)?);
+        adjusted.balances = post(state, &transfer(tag, batch, Fen::new(deposit.fen.abs_diff(stored.fen)))?)?;
     }
-    Ok(Decision::new(writes, Bytes::new()))
+    Ok(adjusted)
 }
 
 /// Refunds what this group has left of a batch. Afterwards the group rejects the batch's openings.
@@ -325,12 +328,12 @@ fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
         Some(before) if armed(Mutant::RefundTwice) => before,
         Some(_) => return Ok(Decision::default()),
     };
-    let writes = match left {
+    let balances = match left {
         // The account says that the batch is refunded, also if there was nothing left.
-        0 => vec![(keyspace::account(of(AccountKind::Refunded)), keyspace::balance_value(0))],
+        0 => vec![(keyspace::account(of(AccountKind::Refunded)), 0)],
         left => post(state, &Transfer::refund(tag, batch, left)?)?,
     };
-    Ok(Decision::new(writes, Bytes::new()))
+    Ok(Decision { balances, ..Decision::default() })
 }
 
 fn row(state: &dyn State, packet: PacketId) -> Result<Option<Row>, StoredError> {
@@ -340,22 +343,18 @@ fn row(state: &dyn State, packet: PacketId) -> Result<Option<Row>, StoredError> 
 /// Returns the balance of this group's part of an account; `None` if nothing was ever posted there.
 fn balance(state: &dyn State, account: Account) -> Result<Option<i64>, StoredError> {
     let Account { batch, kind, .. } = account;
-    let unreadable = || StoredError::new("account", format!("batch {batch} ({kind})"), "wrong length");
-    let stored = state.get(&keyspace::account(account));
-    stored.map(|bytes| keyspace::parse_balance(&bytes).ok_or_else(unreadable)).transpose()
+    let stored = state.balance(&keyspace::account_array(account));
+    stored.map_err(|_| StoredError::new("account", format!("batch {batch} ({kind})"), "wrong length"))
 }
 
 /// Returns both accounts of a transfer as they are after it.
-fn post(state: &dyn State, transfer: &Transfer) -> Verdict<Vec<(Bytes, Bytes)>> {
+fn post(state: &dyn State, transfer: &Transfer) -> Verdict<Vec<(Bytes, i64)>> {
     let mut ledger = Ledger::default();
     for (account, _) in transfer.legs() {
         ledger.add_found(account, balance(state, account)?.unwrap_or(0))?;
     }
     ledger.post(transfer)?;
-    Ok(ledger
-        .iter()
-        .map(|(account, fen)| (keyspace::account(account), keyspace::balance_value(fen)))
-        .collect())
+    Ok(ledger.iter().map(|(account, fen)| (keyspace::account(account), fen)).collect())
 }
 
 #[cfg(test)]

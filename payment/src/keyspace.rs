@@ -18,7 +18,7 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use kvsvr::api::DataKey;
 use ticket::id::{BatchId, PacketId, UserId};
 use ticket::proof::{PROOF_LEN, Proof};
@@ -29,6 +29,9 @@ pub const REJECTED: &[u8] = b"rejected/";
 pub const ACCOUNT: &[u8] = b"acct/";
 pub(crate) const FUND: &[u8] = b"fund/";
 pub(crate) const UNDECODABLE: &[u8] = b"unread/";
+
+const ACCOUNT_KEY_LEN: usize =
+    ACCOUNT.len() + size_of::<BuildTag>() + size_of::<BatchId>() + size_of::<AccountKind>();
 
 /// The first four bytes of a build id, as in every packet id.
 pub type BuildTag = [u8; 4];
@@ -110,8 +113,19 @@ pub(crate) fn unread(partition: u32, seq: u64, body: &[u8]) -> Bytes {
 }
 
 /// Returns the key of a sub-account, within the group of the posting that names it.
-pub(crate) fn account(Account { tag, batch, kind }: Account) -> Bytes {
-    [ACCOUNT, &tag, &batch.0.to_be_bytes(), &[kind as u8]].concat().into()
+pub(crate) fn account(account: Account) -> Bytes {
+    Bytes::copy_from_slice(&account_array(account))
+}
+
+/// Returns the same key without allocating.
+pub(crate) fn account_array(Account { tag, batch, kind }: Account) -> [u8; ACCOUNT_KEY_LEN] {
+    let mut key = [0; ACCOUNT_KEY_LEN];
+    let mut rest = &mut key[..];
+    rest.put_slice(ACCOUNT);
+    rest.put_slice(&tag);
+    rest.put_u16(batch.0);
+    rest.put_u8(kind as u8);
+    key
 }
 
 /// Narrows `prefix` to one build; for tables whose keys begin with the tag or a packet id.

@@ -19,15 +19,17 @@ use replica::engine::{self, EngineError, View};
 use replica::machine::{At, Machine, Txn, prefix_end};
 use world::mutant::{Mutant, armed};
 
+use self::balances::Balances;
 use crate::limits::{
     DATA_KEY_BYTES_MAX, DATA_VALUE_BYTES_MAX, SCAN_PAGE_BYTES_MAX, SCAN_PAIRS_MAX, UNIT_OPS_MAX,
 };
-use crate::procedure::{Decision, Procedure, State, Witness};
+use crate::procedure::{Balance, Decision, Procedure, State, Witness};
 use crate::route::data_group;
 use crate::wire::native::op::{InsertIfAbsent, Op as Kind, Put};
 use crate::wire::native::unit_reply::{Conflict, Done, Outcome};
 use crate::wire::native::{DataCommand, Op, UnitReply, WriteResponse};
 
+mod balances;
 #[cfg(test)]
 mod tests;
 
@@ -67,11 +69,12 @@ impl Machine for DataMachine {
     fn carry_out(&mut self, txn: &mut Txn<'_>, _at: At, command: DataCommand) -> Result<Bytes, EngineError> {
         let mut replies = Vec::with_capacity(command.units.len());
         let witness = command.witness.map(|pair| Witness::new(pair.key, pair.value));
+        let mut balances = Balances::default();
         for unit in &command.units {
             let outcome = if unit.command.is_empty() {
                 self.operate(txn, &unit.ops)?
             } else if unit.ops.is_empty() {
-                self.call(txn, &unit.command, witness.as_ref())?
+                self.call(txn, &mut balances, &unit.command, witness.as_ref())?
             } else {
                 Outcome::Refused(
                     "the unit has both operations and a command; send one or the other".to_owned(),
@@ -79,6 +82,7 @@ impl Machine for DataMachine {
             };
             replies.push(UnitReply { outcome: Some(outcome) });
         }
+        put_all(txn, balances.take_writes());
         assert!(replies.len() == command.units.len(), "every unit is answered");
         Ok(WriteResponse { replies }.encode_to_vec().into())
     }
@@ -122,10 +126,15 @@ pub(crate) fn stored(key: &[u8]) -> Bytes {
     [&[PREFIX][..], key].concat().into()
 }
 
+fn put_all(txn: &mut Txn<'_>, pairs: impl IntoIterator<Item = (Bytes, Bytes)>) {
+    pairs.into_iter().for_each(|(key, value)| txn.put(stored(&key), value));
+}
+
 /// The state as the procedure sees it. If a read fails, the procedure's decision is discarded.
 struct Seen<'s> {
     machine: &'s DataMachine,
     view: &'s dyn View,
+    balances: &'s Balances,
     witness: Option<&'s Witness>,
     failure: Cell<Option<EngineError>>,
 }
@@ -148,6 +157,10 @@ impl State for Seen<'_> {
         self.note_failure(self.view.get_uncached(&stored(key)))
     }
 
+    fn balance(&self, key: &[u8]) -> Balance {
+        self.balances.get(key, || self.get(key))
+    }
+
     fn holds(&self, partition: &[u8]) -> bool {
         data_group(partition, self.machine.groups) == self.machine.group
     }
@@ -162,21 +175,26 @@ impl DataMachine {
     fn call(
         &self,
         txn: &mut Txn<'_>,
+        balances: &mut Balances,
         command: &Bytes,
         witness: Option<&Witness>,
     ) -> Result<Outcome, EngineError> {
-        let seen = Seen { machine: self, view: &*txn, witness, failure: Cell::new(None) };
+        let seen =
+            Seen { machine: self, view: &*txn, balances: &*balances, witness, failure: Cell::new(None) };
         let decided = (self.procedure.decide)(&seen, command);
         if let Some(error) = seen.failure.into_inner() {
             return Err(error);
         }
         Ok(match decided {
-            Ok(Decision { writes, deletes, emptied, answer }) => {
+            Ok(Decision { writes, balances: changed, deletes, emptied, answer }) => {
                 for prefix in emptied.iter().map(|prefix| stored(prefix)) {
+                    // Balances under the prefix must be deleted too.
+                    put_all(txn, balances.take_writes());
                     let end = prefix_end(&prefix);
                     txn.delete_range(prefix, end);
                 }
-                writes.into_iter().for_each(|(key, value)| txn.put(stored(&key), value));
+                put_all(txn, writes);
+                changed.into_iter().for_each(|(key, balance)| balances.set(key, balance));
                 deletes.iter().for_each(|key| txn.delete(stored(key)));
                 Outcome::Answer(answer)
             }

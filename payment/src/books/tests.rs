@@ -1,8 +1,10 @@
 //! A client that is wrong or hostile, with every right to call the KV: it cannot make the books wrong.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use kvsvr::api::{DataOp, Kv, KvError, Unit};
+use kvsvr::procedure::Balance;
 use kvsvr::testing::LocalKv;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -175,6 +177,78 @@ proptest! {
             }
         });
     }
+
+    #[test]
+    fn commands_that_share_an_entry_are_answered_and_stored_as_if_each_came_alone(
+        sent in prop::collection::vec((0u8..12, 0usize..12, 0u64..3), 0..60)
+    ) {
+        block_on(check_shared_entries(&sent));
+    }
+}
+
+async fn check_shared_entries(sent: &[(u8, usize, u64)]) {
+    let test = TestBuild::new();
+    let together = LocalKv::with(BOOKS, 1);
+    let alone = LocalKv::with(BOOKS, 1);
+    let keys = ticket::control::key_list_key(test.build);
+    for kv in [&together, &alone] {
+        kv.put(EVENT_KEY.as_bytes(), &ticket::control::encode(&test.event(EventState::Ended))).await.unwrap();
+        kv.put(keys.as_bytes(), &ticket::control::encode(&KeyList::all(2))).await.unwrap();
+    }
+    let commands: Vec<Command> = sent.iter().map(|drawn| command(&test, *drawn)).collect();
+    let is_refund = |command: &Command| matches!(command, Command::Refund(..));
+    for entry in commands.chunk_by(|one, next| is_refund(one) == is_refund(next)) {
+        let witness = Some(if is_refund(&entry[0]) { EVENT_KEY } else { keys.as_str() });
+        let calls: Vec<_> = entry.iter().flat_map(|command| command.calls(1)).collect();
+        let mut answers = Vec::new();
+        for call in &calls {
+            answers.extend(alone.execute(vec![call.clone()], witness).await);
+        }
+        assert_eq!(together.execute(calls, witness).await, answers);
+        assert_eq!(together.all(b""), alone.all(b""));
+    }
+}
+
+/// Empty books that note the keys which a command reads for itself alone.
+struct NotedReads {
+    witness: Witness,
+    uncached: RefCell<Vec<Bytes>>,
+}
+
+impl State for NotedReads {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        panic!("{} would be cached", key.escape_ascii())
+    }
+
+    fn get_uncached(&self, key: &[u8]) -> Option<Bytes> {
+        self.uncached.borrow_mut().push(Bytes::copy_from_slice(key));
+        None
+    }
+
+    fn balance(&self, _key: &[u8]) -> Balance {
+        Ok(None)
+    }
+
+    fn holds(&self, _partition: &[u8]) -> bool {
+        true
+    }
+
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.witness)
+    }
+}
+
+#[test]
+fn beside_its_entrys_accounts_a_packet_costs_two_uncached_reads_and_one_write() {
+    let test = TestBuild::new();
+    let opening = test.opening(1, 1);
+    let keys = ticket::control::encode(&KeyList::all(test.manifest.key_count));
+    let witness = Witness::new(ticket::control::key_list_key(test.build).into(), keys.into());
+    let state = NotedReads { witness, uncached: RefCell::default() };
+    let decision = decide(&state, &Command::Settle(opening, None).encode()).unwrap();
+    let row = keyspace::row(opening.packet).key;
+    assert_eq!(state.uncached.take(), [row.clone(), keyspace::instant(opening.packet).key]);
+    assert_eq!(decision.writes, [(row, Row::of(&opening, RowState::Pending).encode())]);
 }
 
 #[tokio::test(start_paused = true)]

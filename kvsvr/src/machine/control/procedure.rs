@@ -51,7 +51,8 @@ pub(super) fn call(
         return Err(error.into());
     }
     let outcome = match decided {
-        Ok(Decision { writes, deletes, emptied, answer }) => {
+        Ok(Decision { writes, balances, deletes, emptied, answer }) => {
+            assert!(balances.is_empty(), "only the procedure of a data group may keep balances");
             assert!(emptied.is_empty(), "only the procedure of a data group may delete by prefix");
             writes.into_iter().try_for_each(|(key, value)| store.put(key, value, 0))?;
             deletes.iter().try_for_each(|key| store.delete_range(Span::One(key), false).map(drop))?;

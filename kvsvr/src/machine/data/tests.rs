@@ -94,3 +94,31 @@ fn a_command_of_an_unknown_kind_is_refused_and_the_next_one_is_carried_out() {
     assert_eq!(write(&mut machine, vec![put("k")]), [Outcome::Done(Done {})]);
     assert_eq!(get(machine.view(), b"k"), Ok(Some(Bytes::from("v"))));
 }
+
+/// Adds one to a balance or erases its table, and answers with the former balance.
+fn post(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn std::error::Error>> {
+    let before = state.balance(b"table/k")?.unwrap_or(0);
+    let mut decision = Decision::new(Vec::new(), before.to_string().into());
+    if command == "erase" {
+        decision.emptied.push("table/".into());
+    } else {
+        decision.balances.push(("table/k".into(), before + 1));
+    }
+    Ok(decision)
+}
+
+#[test]
+fn a_balance_follows_the_commands_of_a_request_in_order_also_through_an_erasure() {
+    let procedure = Procedure { tables: &[b"table/"], decide: post };
+    let mut machine = LocalMachine::new(DataMachine { procedure, ..ALONE });
+    for (commands, answers, left) in [
+        (["add", "add", "add"], ["0", "1", "2"], Some(3_i64)),
+        (["add", "erase", "add"], ["3", "4", "0"], Some(1)),
+        (["add", "add", "erase"], ["1", "2", "3"], None),
+    ] {
+        let units = commands.map(|command| Unit { command: command.into(), ..Unit::default() });
+        assert_eq!(write(&mut machine, units.into()), answers.map(|answer| Outcome::Answer(answer.into())));
+        let left = left.map(|balance| Bytes::copy_from_slice(&balance.to_be_bytes()));
+        assert_eq!(get(machine.view(), b"table/k"), Ok(left));
+    }
+}
