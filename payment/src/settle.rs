@@ -62,9 +62,10 @@ const _: () = assert!(CALL_DEADLINE.as_secs() < SETTLED_WITHIN.as_secs());
 /// Reads that look for a data group with a leader.
 const PROBES: u16 = 8;
 const WAIT: Duration = Duration::from_millis(500);
-/// Pause after a small batch, to let openings accumulate. A batch costs the same reads, log entries and
-/// fsyncs whatever its size, and only a few openings arrive while one is settled.
-const GATHER: Duration = Duration::from_millis(100);
+/// Shortest and longest pause after a small batch, and the pause for each of its openings.
+const GATHER_MIN: Duration = Duration::from_millis(100);
+const GATHER_MAX: Duration = Duration::from_millis(500);
+const GATHER_PER_OPENING: Duration = Duration::from_millis(10);
 const NACK_DELAY: Duration = Duration::from_secs(1);
 /// Pause of a settler that is not authorized. Its leases would only keep openings from the other settlers.
 const DENIED_PAUSE: Duration = Duration::from_secs(10);
@@ -188,8 +189,7 @@ impl Settler {
             );
             self.denied.store(denied, Ordering::Relaxed);
             let pause = match settled {
-                Ok((leased, _)) if (1..BATCH_MAX / 2).contains(&leased) => GATHER,
-                Ok(_) => Duration::ZERO,
+                Ok((leased, _)) => gather_after(leased),
                 Err(_) if denied => DENIED_PAUSE,
                 Err(_) => NACK_DELAY,
             };
@@ -253,6 +253,16 @@ impl Settler {
         // An ack that was refused or lost means one more delivery, which finds everything done.
         self.queue.ack(receipts).await.iter().filter(|outcome| outcome.is_ok()).count()
     }
+}
+
+/// Returns the time for which openings accumulate after a batch. Whatever its size, a batch costs a lease and a log
+/// entry in each partition, and a read of the key list and a log entry in each data group. So the faster openings
+/// arrive, the more a pause saves, until there is a backlog.
+fn gather_after(leased: usize) -> Duration {
+    if leased == 0 || leased >= BATCH_MAX / 2 {
+        return Duration::ZERO;
+    }
+    (GATHER_PER_OPENING * leased as u32).clamp(GATHER_MIN, GATHER_MAX)
 }
 
 #[cfg(test)]

@@ -352,10 +352,10 @@ async fn openings_that_trickle_in_are_settled_together() {
     let trickle = async {
         for opening in &openings {
             scene.enqueue(&[*opening]).await;
-            tokio::time::sleep(GATHER / 10).await;
+            tokio::time::sleep(GATHER_MIN / 10).await;
         }
         while !scene.queue.drained() {
-            tokio::time::sleep(GATHER / 10).await;
+            tokio::time::sleep(GATHER_MIN / 10).await;
         }
         let _ = stop.send(());
     };
@@ -363,6 +363,44 @@ async fn openings_that_trickle_in_are_settled_together() {
     // Four for the first opening, and four for all others.
     assert!(calls.calls() < 15, "{} calls for {} openings", calls.calls(), MIXED.len());
     scene.audit(&openings);
+}
+
+/// Checks the calls of three settlers while openings arrive steadily. A batch takes a lease, a write and an ack.
+async fn check_calls_under_load(opens_per_s: u64) {
+    const SECONDS: u64 = 2;
+    const ARRIVALS_PER_S: u64 = 100;
+    const CALLS_PER_S_MAX: u64 = 40;
+    let scene = Scene::new().await;
+    let calls = Injector::default();
+    let settlers = [(); 3].map(|()| scene.settler(calls.clone()));
+    let opening = scene.test.opening(1, 1).encode();
+    let crowd = async {
+        for user in 1..=SECONDS * opens_per_s {
+            scene.queue.force(&user.to_be_bytes(), &opening);
+            if user.is_multiple_of(opens_per_s / ARRIVALS_PER_S) {
+                tokio::time::sleep(Duration::from_millis(1_000 / ARRIVALS_PER_S)).await;
+            }
+        }
+    };
+    let end = Duration::from_secs(SECONDS) + GATHER_MAX;
+    tokio::join!(crowd, join_all(settlers.iter().map(|settler| settler.run(tokio::time::sleep(end)))));
+    assert!(scene.queue.drained());
+    assert!(calls.calls() <= SECONDS * CALLS_PER_S_MAX, "{} calls", calls.calls());
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_500_opens_a_second_twelve_opens_share_a_settlers_call() {
+    check_calls_under_load(500).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_2000_opens_a_second_fifty_opens_share_a_settlers_call() {
+    check_calls_under_load(2_000).await;
+}
+
+#[test]
+fn a_backlog_is_settled_without_a_pause() {
+    assert_eq!(gather_after(BATCH_MAX), Duration::ZERO);
 }
 
 proptest! {
