@@ -29,6 +29,7 @@ use ticket::seal::{Issue, Unsealer};
 use ticket::user::User;
 use tokio::sync::{mpsc, oneshot, watch};
 use world::mutant::{Mutant, armed};
+use world::net::at_home;
 use world::{NodeId, UnixMs};
 
 use crate::events;
@@ -157,8 +158,10 @@ impl PacketOpener {
 
     /// Returns true if a ticket that an access node has sealed may belong to a newer edition than these.
     async fn is_outdated(&self, event: &EventRecord, keys: &OpenKeyring) -> bool {
-        let is_replaced = events::is_outdated(&*self.kv, keys.edition());
-        event.edition() != keys.edition() || is_replaced.await.unwrap_or(true)
+        let kv = Arc::clone(&self.kv);
+        let edition = keys.edition();
+        let is_replaced = at_home(async move { events::is_outdated(&*kv, edition).await });
+        event.edition() != edition || is_replaced.await.unwrap_or(true)
     }
 
     async fn verify(
@@ -245,7 +248,9 @@ impl PacketOpener {
 
     /// Returns what the books say to a user who opens a packet again; `None` when it has no row.
     async fn ask_books(&self, user: &User, packet: PacketId) -> Result<Option<Opened>, Code> {
-        let found = self.kv.read(vec![keyspace::row(packet)]).await.map_err(|_| Code::Unknown)?;
+        let kv = Arc::clone(&self.kv);
+        let read = at_home(async move { kv.read(vec![keyspace::row(packet)]).await });
+        let found = read.await.map_err(|_| Code::Unknown)?;
         let Some(bytes) = found.into_iter().next().flatten() else { return Ok(None) };
         let row = Row::decode(packet, &bytes).map_err(|error| {
             tracing::error!(%error, "cannot answer an open because the packet's row is damaged");
