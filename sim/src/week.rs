@@ -7,7 +7,7 @@
 //!
 //! Invariant: every step is the command line's own code, and the oracles see only what outsiders saw.
 //!
-//! Not here: faults of the network and of disks. The other scenarios have those.
+//! Not here: faults of disks, and of the network except in `straggle`. The other scenarios have those.
 
 mod operator;
 mod outside;

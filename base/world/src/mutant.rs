@@ -62,6 +62,8 @@ mutants! {
     RawMoney = "raw-money",
     /// An enqueue whose outcome is unknown is acknowledged.
     UnknownIsSuccess = "unknown-is-success",
+    /// A leader acknowledges an enqueue without waiting for a slow sync.
+    EnqueueBeforeSync = "enqueue-before-sync",
     /// A dedup id that was accepted before is accepted again.
     DedupSkipped = "dedup-skipped",
     /// A lease that has expired, or that an earlier leader granted, still settles its message.
@@ -100,6 +102,8 @@ mutants! {
     AllowanceNotCountersigned = "allowance-not-countersigned",
     /// A refund is booked again each time it is run.
     RefundTwice = "refund-twice",
+    /// A node lets a refund begin while a batch of its opens still waits for the queue.
+    RefundOverlooksBatch = "refund-overlooks-batch",
     /// A payer takes a back end's silence for a refusal.
     TimeoutIsRefusal = "timeout-is-refusal",
     /// A payer takes "not found" for a refusal, if it has sent the order before.

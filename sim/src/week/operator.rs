@@ -10,6 +10,7 @@ mod holds;
 mod machines;
 mod payouts;
 mod restores;
+mod straggler;
 mod users;
 
 use std::collections::BTreeMap;
@@ -283,6 +284,7 @@ impl Operator {
             Step::FailOver => self.fail_over().boxed_local(),
             Step::ZoneBack => self.bring_zone_back().boxed_local(),
             Step::Finish => self.finish().boxed_local(),
+            Step::Straggle => self.straggle(number).boxed_local(),
             Step::Delete => self.delete().boxed_local(),
         }
     }

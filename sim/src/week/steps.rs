@@ -108,6 +108,8 @@ pub enum Step {
     ZoneBack,
     /// The oldest event is closed, paid and refunded.
     Finish,
+    /// As `finish`, but the refund begins while an open is held up between an added node and the queue.
+    Straggle,
     /// `event archive` and `event delete` for a finished event.
     Delete,
 }
@@ -170,6 +172,7 @@ const EPISODES: &[(u32, &[Step])] = {
         (1, &[AddNode, WinHalf, RemoveNode]),
         (1, &[FailOver, WinHalf, Release, ZoneBack]),
         (1, &[Finish]),
+        (1, &[AddNode, Straggle]),
         (1, &[NextEvent, Snapshot, Finish, Delete]),
     ]
 };

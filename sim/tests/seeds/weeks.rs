@@ -65,6 +65,12 @@ fn orders_that_the_wallet_paid_with_other_amounts_are_paid_once() {
 }
 
 #[test]
+fn a_refund_waits_for_a_batch_of_opens_that_is_held_up() {
+    let summary = play("add-node,win-half,straggle");
+    assert_eq!(summary["faults"]["stalled-opens-acknowledged"], 1, "{summary}");
+}
+
+#[test]
 fn a_drawn_week_gives_the_same_trace_twice() {
     run(&format!("{PROGRAM} meta --scenario week"), 0);
 }

@@ -13,6 +13,7 @@ use ticket::allowance::{Chances, Participant};
 use ticket::id::BuildId;
 use ticket::seal::Sealed;
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
 /// The way of one build's opens through this node.
 pub(super) struct Lane {
@@ -29,7 +30,7 @@ impl Lane {
     }
 
     pub fn is_idle(&self) -> bool {
-        Arc::strong_count(&self.under_way) == 1
+        Arc::strong_count(&self.under_way) == 1 || armed(Mutant::RefundOverlooksBatch)
     }
 
     async fn open(

@@ -44,7 +44,7 @@ impl Operator {
             .collect()
     }
 
-    fn log_in(&self, app: &App) -> (Client, Session) {
+    pub(super) fn log_in(&self, app: &App) -> (Client, Session) {
         let nodes = self.cluster.nodes.iter().filter(|node| Some(node.id.zone()) != self.lost_zone);
         let edges: Vec<String> = nodes.map(|node| node.edge.clone()).collect();
         let token =
@@ -92,7 +92,13 @@ impl Operator {
     }
 
     /// Opens a ticket; returns true if that was acknowledged.
-    async fn open(&self, number: usize, client: &mut Client, session: &mut Session, ticket: &Sealed) -> bool {
+    pub(super) async fn open(
+        &self,
+        number: usize,
+        client: &mut Client,
+        session: &mut Session,
+        ticket: &Sealed,
+    ) -> bool {
         let opened = client.open(session, ticket, OPENED_WITHIN).await;
         tracing::info!(target: "sim::crowd", user = session.user.0, ?opened);
         let Ok(OpenedPacket { packet, amount }) = opened else { return false };
