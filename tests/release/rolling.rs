@@ -3,7 +3,7 @@
 //! Users behave like an app behind a balancer: they try the next zone if one does not answer or asks for a retry.
 //! Each ticket is opened first in another zone than the one that issued it, so it crosses between the versions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,6 +28,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 const OPENS_PER_STEP: usize = 2;
 /// Exit code after a timeout, which asks to repeat the command.
 const OUTCOME_UNKNOWN: i32 = 12;
+/// Opens that must wait in the queue's old tables when the last node is upgraded.
+const BACKLOG_MIN: u64 = 20;
+const BATCHES_BEGIN: &str = "the partition stores batches from now on";
 const PAYOUT: &str = "\n[payout]\nbackend = \"file\"\n";
 const RELEASE: &str = "reconcile run --build BUILD --release --accept incomplete --reason upgraded -o json";
 
@@ -120,8 +123,38 @@ impl Upgrade {
         let checks = self.cluster.run("doctor -o json").json()["checks"].take();
         let line = |name: &str| list(&checks).iter().find(|line| line["check"] == name).expect("a check");
         assert!(text(&line("versions")["detail"]).contains("it runs 0.2.0"), "{checks}");
-        let older = "it writes manifest 3, payout sums 1, purse 1, sessions 2, terms 1, token 3 where";
+        let older =
+            "it writes manifest 3, payout sums 1, purse 1, queue 2, sessions 2, terms 1, token 3 where";
         assert!(text(&line("formats")["detail"]).contains(older), "{checks}");
+    }
+
+    fn queue_total(&self, count: &str) -> u64 {
+        let stats = || Some(self.cluster.run("queue stats -o json")).filter(|ran| ran.code == 0);
+        eventually("the queue answers", stats).json()["total"][count].as_u64().expect("a count")
+    }
+
+    fn partitions_with_batches(&self) -> usize {
+        let log = |node: &str| fs::read_to_string(Path::new(self.cluster.dir()).join(node).join("log"));
+        NODES.iter().map(|node| log(node).expect("a log").matches(BATCHES_BEGIN).count()).sum()
+    }
+
+    /// Upgrades the last node while opens wait in the queue's old tables, and restarts another while both the old
+    /// and the new tables hold some.
+    fn finish_with_backlog(&mut self, last: &str, another: &str, crowd: &Crowd) {
+        self.cluster.run("switch set settling off --yes").expect(0);
+        eventually("opens pile up", || (self.queue_total("ready") >= BACKLOG_MIN).then_some(()));
+        let partitions = list(&self.cluster.json("queue stats")["partitions"]).len();
+        assert_eq!(self.partitions_with_batches(), 0, "{last} cannot read batches");
+        let accepted_before = self.queue_total("accepted");
+
+        self.restart(last, Version::New);
+        eventually("batches begin", || (self.partitions_with_batches() >= partitions).then_some(()));
+        crowd.await_opens();
+        self.restart(another, Version::New);
+        assert!(self.queue_total("acked") < accepted_before, "the old tables drained too early");
+
+        self.cluster.run("switch set settling on --yes").expect(0);
+        crowd.await_opens();
     }
 
     fn paid_fen(&self) -> u64 {
@@ -144,6 +177,15 @@ impl Upgrade {
         assert_eq!(report["totals"]["refunded_fen"], BUDGET_FEN - told_fen);
     }
 
+    /// Checks that the old program does not start on a disk with batches, which it would misread.
+    fn check_old_program_refuses(&self, node: &str) {
+        self.cluster.end(node, "TERM");
+        let started = self.run_old("dev up");
+        assert_ne!(started.code, 0, "{}", started.out);
+        let reasons = ["written in format 3", "unknown feature level 1"];
+        assert!(reasons.iter().any(|reason| started.err.contains(reason)), "{}", started.err);
+    }
+
     fn report(&self, more: &str) -> Option<Value> {
         let ran = self.cluster.types(&format!("reconcile run --build BUILD -o json{more}"), &self.build);
         (ran.code == 0).then(|| ran.json()["report"].take())
@@ -153,8 +195,8 @@ impl Upgrade {
 /// One user for each zone.
 struct Crowd {
     edges: [Endpoint; 3],
-    /// The fen of each opened packet, by the zone that issued it.
-    told: [Mutex<Vec<u64>>; 3],
+    /// The fen of each opened packet, by the zone that issued it and by its ticket.
+    told: [Mutex<BTreeMap<String, u64>>; 3],
     failures: Mutex<Vec<String>>,
     is_over: AtomicBool,
 }
@@ -185,17 +227,24 @@ impl Crowd {
     }
 
     fn play(&self, zone: usize, token: &str) {
-        let mut tickets = BTreeSet::new();
+        let told = || self.told[zone].lock().expect("no user panics");
         while !self.is_over.load(Ordering::SeqCst) {
             std::thread::sleep(PAUSE);
             let shaken = self.post(zone, "/v1/shake", token, &json!({})).unwrap_or_default();
             let Some(ticket) = shaken["ticket"].as_str() else { continue };
             // The issuer repeats a ticket until it has seen it opened.
-            let is_new = tickets.insert(ticket.to_owned());
+            let is_new = !told().contains_key(ticket);
             match self.open(zone + usize::from(is_new), token, ticket) {
-                Ok(fen) => self.told[zone].lock().expect("no user panics").extend(is_new.then_some(fen)),
+                Ok(fen) => told().extend(is_new.then(|| (ticket.to_owned(), fen))),
                 Err(answers) => self.failures.lock().expect("no user panics").push(answers),
             }
+        }
+    }
+
+    /// Opens every ticket of a zone's user again, and expects the same amount.
+    fn reopen(&self, zone: usize, token: &str) {
+        for (ticket, fen) in self.told[zone].lock().expect("no user panics").iter() {
+            assert_eq!(self.open(zone, token, ticket), Ok(*fen));
         }
     }
 
@@ -251,15 +300,22 @@ fn upgrade_under_load(upgrade: &mut Upgrade, check_mixed: impl Fn(&Upgrade)) -> 
             crowd.await_opens();
             check_mixed(upgrade);
         }
-        upgrade.restart("a1", Version::New);
-        crowd.await_opens();
+        upgrade.finish_with_backlog("a1", "b1", &crowd);
     });
-    assert_eq!(crowd.failures.into_inner().expect("no user panics"), [""; 0]);
-    crowd.told.map(|told| told.into_inner().expect("no user panics"))
+    assert_eq!(*crowd.failures.lock().expect("no user panics"), [""; 0]);
+
+    // The queue must still know the opens that it accepted in the old format.
+    for (zone, token) in tokens.iter().enumerate() {
+        crowd.reopen(zone, token.trim());
+    }
+    let opened = crowd.opened().iter().sum::<usize>() as u64;
+    assert_eq!(upgrade.queue_total("accepted"), opened);
+    eventually("every open is settled", || (upgrade.queue_total("acked") == opened).then_some(()));
+    crowd.told.map(|told| told.into_inner().expect("no user panics").into_values().collect())
 }
 
 #[test]
-#[ignore = "long: builds release 0.1.0, and restarts five zones under load"]
+#[ignore = "long: builds release 0.1.0, and restarts six zones under load"]
 fn zones_are_upgraded_from_0_1_0_and_taken_back_in_a_running_event_without_a_failed_open() {
     let mut upgrade = Upgrade::begin(Release::V0_1);
     let mut told = upgrade_under_load(&mut upgrade, Upgrade::check_features_wait).concat();
@@ -282,7 +338,7 @@ fn zones_are_upgraded_from_0_1_0_and_taken_back_in_a_running_event_without_a_fai
 }
 
 #[test]
-#[ignore = "long: builds release 0.2.0, and restarts five zones under load"]
+#[ignore = "long: builds release 0.2.0, and restarts six zones under load"]
 fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once() {
     let mut upgrade = Upgrade::begin(Release::V0_2);
     // Lost answers keep orders open, so that one version concludes what the other has sent.
@@ -308,6 +364,7 @@ fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once()
     eventually("all is paid", || (upgrade.paid_fen() == told_fen).then_some(()));
     assert_eq!(cluster.balances(), won);
     upgrade.check_refund(told_fen);
+    upgrade.check_old_program_refuses("c1");
 }
 
 #[test]
