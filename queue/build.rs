@@ -3,11 +3,14 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let descriptors = protox::compile(["queue.proto", "stored.proto"], ["proto"])?;
+    println!("cargo::rerun-if-changed=../base/world/proto");
+    let files = ["queue.proto", "producers.proto", "stored.proto"];
+    let descriptors = protox::compile(files, ["proto", "../base/world/proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
         .message_attribute(".hongbao.queue.v1.Stats", "#[derive(serde::Serialize)]")
         .codec_path("::world::codec::SmallCodec")
+        .extern_path(".hongbao.mux.v1", "::world::mux")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -376,9 +376,7 @@ impl Edge {
 
     async fn open_ticket(&self, participant: Participant, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
         let _permit = self.opens.try_acquire().map_err(|_| OVERLOADED)?;
-        let opener = Arc::clone(&self.opener);
-        let sealed = *ticket;
-        let opening = at_home(async move { opener.open(&participant, &sealed).await });
+        let opening = self.opener.open(&participant, ticket);
         let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
         let opened = opened.map_err(|_| OPEN_UNKNOWN)?;
         if !opened.as_ref().is_err_and(|refusal| refusal.retryable) {

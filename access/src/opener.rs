@@ -47,6 +47,8 @@ pub enum Events {
 #[async_trait]
 pub trait Opener: Send + Sync + 'static {
     /// Opens `ticket` for a user, within the allowance. `Ok` means durable on two zones.
+    ///
+    /// It runs on a users' thread, so it must leave calls to other nodes to the home runtime.
     async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal>;
 
     /// Lists one page of what a user opened in these events, starting after the packet `after`. Returns

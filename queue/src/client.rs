@@ -1,7 +1,7 @@
 //! The network client of the queue.
 //!
 //! ```text
-//!   enqueue  -> by route    -> one batcher per partition: batches form while others are on the way
+//!   enqueue  -> by route    -> one batch per partition, all sent on the same tick
 //!   ack      -> by receipt  -> one call per partition, all at once
 //!   lease    -> sweep all partitions, a fair share of each; nothing? wait at all of them, and sweep
 //! ```
@@ -36,8 +36,12 @@ use crate::receipt::Receipt;
 use crate::wire::{member_error, ms, pb, unavailable};
 
 mod batcher;
+#[cfg(all(test, feature = "server"))]
+mod tests;
+mod transport;
 
 use batcher::ProducerBatcher;
+pub use transport::LocalPartitions;
 
 type Rpc = pb::queue_client::QueueClient<Channel>;
 
@@ -102,7 +106,7 @@ fn terms(effect: Effect) -> Terms {
 /// ```
 pub struct QueueClient {
     members: Arc<Members>,
-    batchers: Vec<Arc<ProducerBatcher>>,
+    batcher: Arc<ProducerBatcher>,
     /// First partition of the next sweep, so that none starves.
     turn: AtomicU32,
 }
@@ -124,17 +128,17 @@ impl QueueClient {
         directory.prepare()?;
         let left_out = Mutex::new(vec![None; partitions as usize]);
         let members = Arc::new(Members { leaders: LeaderClient::new(directory), left_out });
-        let batcher = |partition| {
-            let members = Arc::clone(&members);
-            let waiting = Mutex::default();
-            Arc::new(ProducerBatcher { partition, partitions, members, waiting })
-        };
-        let batchers = (0..partitions).map(batcher).collect();
-        Ok(QueueClient { batchers, members, turn: AtomicU32::new(0) })
+        let batcher = ProducerBatcher::new(Arc::clone(&members), partitions);
+        Ok(QueueClient { batcher, members, turn: AtomicU32::new(0) })
+    }
+
+    /// Sends enqueues for this process's own partitions to `local`. Only the first call counts.
+    pub fn set_local(&self, local: impl LocalPartitions + 'static) {
+        self.batcher.transport.local.get_or_init(|| Box::new(local));
     }
 
     pub fn partitions(&self) -> u32 {
-        u32::try_from(self.batchers.len()).expect("partitions are numbered by u32")
+        self.batcher.partitions
     }
 
     /// Leases up to `most` from all partitions without waiting, beginning at `first`.
@@ -201,7 +205,7 @@ impl QueueClient {
     /// Waits at all partitions until one may have something, and returns it, or until `deadline`.
     async fn await_any(&self, deadline: Instant) -> Option<u32> {
         let healthy = self.members.healthy(0);
-        let all = healthy.len() == self.batchers.len();
+        let all = healthy.len() == self.partitions() as usize;
         // A partition that is left out is looked at again soon.
         let soon = Instant::now() + if all { WAIT_MAX } else { LEFT_OUT };
         let until = deadline.min(soon);
@@ -377,20 +381,17 @@ impl Members {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let send = |node: NodeId, _: Duration| {
-            let sent = self.leaders.directory().channel(node).map(|channel| {
-                let client = Rpc::new(channel)
-                    .max_decoding_message_size(GRPC_BYTES_MAX)
-                    .max_encoding_message_size(GRPC_BYTES_MAX);
-                rpc(client, request.clone())
-            });
-            async move {
-                let sent =
-                    sent.ok_or_else(|| MemberError::Unreachable("its address is not known".to_owned()))?;
-                sent.await.map(Response::into_inner).map_err(|status| member_error(&status))
-            }
+            let sent = rpc_to(self.leaders.directory(), node).map(|client| rpc(client, request.clone()));
+            async move { sent?.await.map(Response::into_inner).map_err(|status| member_error(&status)) }
         };
         Ok(self.leaders.call(partition, terms, send).await?)
     }
+}
+
+fn rpc_to(directory: &Directory, node: NodeId) -> Result<Rpc, MemberError> {
+    let unknown = || MemberError::Unreachable("its address is not known".to_owned());
+    let client = Rpc::new(directory.channel(node).ok_or_else(unknown)?);
+    Ok(client.max_decoding_message_size(GRPC_BYTES_MAX).max_encoding_message_size(GRPC_BYTES_MAX))
 }
 
 /// Returns the answers of a server if there is one for each item.
@@ -420,9 +421,7 @@ impl Queue for QueueClient {
                 Err(reason) => answers[place] = Err(QueueError::Refused(reason)),
             }
         }
-        parts
-            .send(&mut answers, |partition, messages| self.batchers[partition as usize].enqueue(messages))
-            .await;
+        parts.send(&mut answers, |partition, messages| self.batcher.enqueue(partition, messages)).await;
         answers
     }
 

@@ -6,17 +6,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt};
+use prost::Message;
+use tokio::sync::watch;
 use tonic::service::Routes;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
+use world::mux::{self, AnswerStream, Calls};
 use world::net::directory::{Held, NotHeld};
-use world::net::{PeerIdentity, Source};
+use world::net::{Caller, PeerIdentity, Source};
 
 use crate::api::{NackCause, QueueError};
 use crate::limits::GRPC_BYTES_MAX;
 use crate::partition::Partition;
 use crate::receipt::Receipt;
+use crate::wire::pb::producers_server::{Producers, ProducersServer};
 use crate::wire::pb::queue_server::{Queue, QueueServer};
-use crate::wire::{PartitionError, pb};
+use crate::wire::{PartitionError, pb, unavailable};
 
 /// The partitions on this host, whether or not it leads them.
 pub struct Service {
@@ -37,12 +43,68 @@ impl Service {
         routes.add_service(server)
     }
 
-    fn partition(&self, number: u32) -> Result<Arc<Partition>, Status> {
-        self.partitions.get(number).map_err(|absence| match absence {
-            NotHeld::NoSuchGroup { .. } => refuse(format!("there is no partition {number}")),
-            NotHeld::Elsewhere(hint) => PartitionError::NotLeader { hint }.into(),
-        })
+    /// Adds the service by which other nodes enqueue. Its streams end when `stopping` turns true.
+    pub fn add_streams(
+        routes: Routes,
+        partitions: Arc<Held<Partition>>,
+        stopping: watch::Receiver<bool>,
+    ) -> Routes {
+        let server = ProducersServer::new(Streams { partitions, stopping })
+            .max_decoding_message_size(GRPC_BYTES_MAX)
+            .max_encoding_message_size(GRPC_BYTES_MAX);
+        routes.add_service(server)
     }
+
+    fn partition(&self, number: u32) -> Result<Arc<Partition>, Status> {
+        Ok(find(&self.partitions, number)?)
+    }
+}
+
+fn find(partitions: &Held<Partition>, number: u32) -> Result<Arc<Partition>, PartitionError> {
+    partitions.get(number).map_err(|absence| match absence {
+        NotHeld::NoSuchGroup { .. } => QueueError::Refused(format!("there is no partition {number}")).into(),
+        NotHeld::Elsewhere(hint) => PartitionError::NotLeader { hint },
+    })
+}
+
+/// Serves an enqueue, by whichever way it came. The caller's rights must have been checked.
+pub fn enqueue(
+    partitions: &Held<Partition>,
+    request: pb::EnqueueRequest,
+) -> BoxFuture<'_, Result<pb::EnqueueReply, PartitionError>> {
+    Box::pin(async move { find(partitions, request.partition)?.enqueue(request).await })
+}
+
+struct Streams {
+    partitions: Arc<Held<Partition>>,
+    stopping: watch::Receiver<bool>,
+}
+
+#[tonic::async_trait]
+impl Producers for Streams {
+    type EnqueueStream = AnswerStream;
+
+    async fn enqueue(&self, request: Request<Streaming<Calls>>) -> Answer<AnswerStream> {
+        let partitions = Arc::clone(&self.partitions);
+        let caller: Option<Caller> = request.extensions().get().cloned();
+        Ok(Response::new(mux::serve(request.into_inner(), self.stopping.clone(), move |body| {
+            let served = enqueue_streamed(Arc::clone(&partitions), caller.clone(), body);
+            served.map(|result| Ok(pb::StreamedReply::from(result).encode_to_vec().into()))
+        })))
+    }
+}
+
+/// Serves one call of a stream, which counts towards its caller's share like any other.
+async fn enqueue_streamed(
+    partitions: Arc<Held<Partition>>,
+    caller: Option<Caller>,
+    body: Bytes,
+) -> Result<pb::EnqueueReply, PartitionError> {
+    let begin =
+        |caller: Caller| caller.begin_inner_call().ok_or_else(|| unavailable("too many calls are under way"));
+    let _call = caller.map(begin).transpose()?;
+    let request = pb::EnqueueRequest::decode(body).map_err(|error| QueueError::Refused(error.to_string()))?;
+    enqueue(&partitions, request).await
 }
 
 fn refuse(reason: String) -> Status {
@@ -64,8 +126,7 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Queue for Service {
     async fn enqueue(&self, request: Request<pb::EnqueueRequest>) -> Answer<pb::EnqueueReply> {
-        let request = request.into_inner();
-        Ok(Response::new(self.partition(request.partition)?.enqueue(request).await?))
+        Ok(Response::new(enqueue(&self.partitions, request.into_inner()).await?))
     }
 
     async fn lease(&self, request: Request<pb::LeaseRequest>) -> Answer<pb::LeaseReply> {

@@ -146,12 +146,43 @@ impl From<pb::EnqueueResult> for Result<Enqueued, QueueError> {
     }
 }
 
+impl From<Result<pb::EnqueueReply, PartitionError>> for pb::StreamedReply {
+    fn from(result: Result<pb::EnqueueReply, PartitionError>) -> pb::StreamedReply {
+        use pb::streamed_reply::Outcome;
+        let outcome = match result {
+            Ok(reply) => Outcome::Served(reply),
+            Err(PartitionError::NotLeader { hint }) => {
+                Outcome::NotLeader(hint.map(|leader| leader.to_string()).unwrap_or_default())
+            }
+            Err(PartitionError::TooManyLeases(reason)) => {
+                Outcome::Failure(QueueError::Refused(reason).into())
+            }
+            Err(PartitionError::Queue(error)) => Outcome::Failure(error.into()),
+        };
+        pb::StreamedReply { outcome: Some(outcome) }
+    }
+}
+
+impl From<pb::StreamedReply> for Result<pb::EnqueueReply, MemberError> {
+    fn from(reply: pb::StreamedReply) -> Result<pb::EnqueueReply, MemberError> {
+        use pb::streamed_reply::Outcome;
+        match reply.outcome {
+            Some(Outcome::Served(reply)) => Ok(reply),
+            Some(Outcome::NotLeader(leader)) => Err(MemberError::NotLeader(leader.parse().ok())),
+            Some(Outcome::Failure(failure)) => {
+                Err(member_error(&PartitionError::Queue(failure.into()).into()))
+            }
+            None => Err(GroupError::Unknown("the server's reply has no outcome".to_owned()).into()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn errors_survive_the_way_through_a_status() {
+    fn errors_survive_the_way_through_a_status_and_a_stream() {
         let text = || "why".to_owned();
         let leader = "b1".parse().ok();
         for (error, expected) in [
@@ -162,6 +193,8 @@ mod tests {
             (QueueError::Unavailable(text()).into(), GroupError::Unavailable(text()).into()),
             (QueueError::Unknown(text()).into(), GroupError::Unknown(text()).into()),
         ] {
+            let streamed = pb::StreamedReply::from(Err(error.clone()));
+            assert_eq!(Result::<pb::EnqueueReply, MemberError>::from(streamed), Err(expected.clone()));
             assert_eq!(member_error(&error.into()), expected);
         }
     }

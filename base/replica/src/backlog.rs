@@ -96,6 +96,11 @@ impl<T> Backlog<T> {
         self.waiting.drain(..).filter_map(|(_, caller)| caller).collect()
     }
 
+    /// Returns true if the next proposal cannot grow any further.
+    pub(crate) fn fills_proposal(&self) -> bool {
+        self.bounds.proposal_commands_max <= self.len() || self.bounds.proposal_bytes_max <= self.bytes
+    }
+
     /// Returns the number of waiting commands, including withdrawn ones that were not passed over yet.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()

@@ -77,8 +77,10 @@ impl ReplicaConfig {
         let config = Config {
             cluster_name: "hongbao".to_owned(),
             heartbeat_interval: self.heartbeat_ms,
-            // An append answered within this time is a heartbeat. The quarter leaves room for a late tick.
-            heartbeat_min_interval: Some(self.heartbeat_ms / 4),
+            // An append answered within this time is a heartbeat. The half leaves room for a late beat.
+            heartbeat_min_interval: Some(self.heartbeat_ms / 2),
+            // `group::heartbeat` sends them. Elections keep their own timer.
+            enable_tick: false,
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             enable_pre_vote: Some(true),

@@ -4,6 +4,7 @@
 //! quorum.
 
 pub(crate) mod batcher;
+mod heartbeat;
 pub(crate) mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +28,7 @@ use world::group_clock::GroupClock;
 use world::mutant::{Mutant, armed};
 use world::{GroupId, NodeId, UnixMs};
 
-use self::batcher::Batcher;
+use self::batcher::{Batcher, Urgency};
 use self::reads::ReadGate;
 use crate::config::ReplicaConfig;
 use crate::engine::View;
@@ -79,7 +80,7 @@ pub struct Group {
     /// Time of a leader's last message.
     pub(crate) heard_at: Arc<Mutex<Option<Instant>>>,
     pub(crate) clock: GroupClock,
-    pub(crate) batcher: Batcher,
+    pub(crate) batcher: Arc<Batcher>,
     pub(crate) gate: ReadGate,
     /// The read gate that followers can pass too.
     pub(crate) member_gate: ReadGate,
@@ -118,6 +119,23 @@ impl Group {
             }
         };
         tokio::time::timeout(self.config.election_patience(), settled).await.unwrap_or(false)
+    }
+
+    async fn submit(&self, command: Bytes, urgency: Urgency) -> Result<Bytes, ProposeError> {
+        if !self.may_write().await {
+            let hint = self.leader().filter(|leader| *leader != self.own.node);
+            return Err(ProposeError::NotLeader { hint });
+        }
+        let outcome =
+            self.batcher.propose(self.state.check, command, urgency, self.config.propose_deadline).await;
+        outcome.inspect_err(|error| {
+            let mut counts = self.counts.lock();
+            match error {
+                ProposeError::Unknown(_) => counts.unknown += 1,
+                ProposeError::Refused(_) | ProposeError::Invalid(_) => counts.refused += 1,
+                ProposeError::NotLeader { .. } => {}
+            }
+        })
     }
 
     /// Tells this member which nodes are meant to hold the group now. It accepts their calls even before its log
@@ -222,19 +240,11 @@ impl Group {
 #[async_trait]
 impl Member for Group {
     async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
-        if !self.may_write().await {
-            let hint = self.leader().filter(|leader| *leader != self.own.node);
-            return Err(ProposeError::NotLeader { hint });
-        }
-        let outcome = self.batcher.propose(self.state.check, command, self.config.propose_deadline).await;
-        outcome.inspect_err(|error| {
-            let mut counts = self.counts.lock();
-            match error {
-                ProposeError::Unknown(_) => counts.unknown += 1,
-                ProposeError::Refused(_) | ProposeError::Invalid(_) => counts.refused += 1,
-                ProposeError::NotLeader { .. } => {}
-            }
-        })
+        self.submit(command, Urgency::Prompt).await
+    }
+
+    async fn propose_paced(&self, command: Bytes, messages: usize) -> Result<Bytes, ProposeError> {
+        self.submit(command, Urgency::Paced { messages }).await
     }
 
     async fn read_barrier(&self) -> Result<(), ReadError> {

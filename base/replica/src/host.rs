@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, join_all};
 use openraft::Raft;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::service::Routes;
 use world::group_clock::GroupClock;
 use world::mutant::{Mutant, armed};
@@ -32,6 +33,7 @@ use crate::member::Member;
 use crate::member_id::MemberId;
 use crate::members::Step;
 use crate::network::client::Factory;
+use crate::network::outlook::Outlook;
 use crate::network::pace::BeatPace;
 use crate::network::registry::Registry;
 use crate::network::service::PeerService;
@@ -72,6 +74,8 @@ pub struct Host {
     links: Arc<Links>,
     registry: Arc<Registry>,
     obstacles: Arc<Obstacles>,
+    /// The instant from which all groups count their ticks and heartbeats.
+    origin: Instant,
 }
 
 /// The circumstances in which a member starts.
@@ -103,6 +107,7 @@ impl Host {
             cache: Arc::default(),
             registry: Arc::default(),
             obstacles: Arc::default(),
+            origin: Instant::now(),
         }))
     }
 
@@ -180,13 +185,16 @@ impl Host {
             let reader = log.reader();
             let vote_writes = log.vote_writes.subscribe();
             let pace = BeatPace::new(&self.replica);
-            let factory = Factory { group: id, links: Arc::clone(&self.links), pace, forgotten };
+            let batcher = Arc::new(Batcher::new(self.origin));
+            let outlook = Outlook::new(Arc::clone(&batcher), log.appended_next.subscribe());
+            let factory = Factory { group: id, links: Arc::clone(&self.links), pace, outlook, forgotten };
             let store = StateStore { core: Arc::clone(&state) };
             let raft =
                 Raft::new(self.own.member.raft_id(), Arc::clone(&self.raft), factory, log, store).await;
             let raft = raft.map_err(|fatal| HostError::Stopped { group: id, reason: fatal.to_string() })?;
             let founders = start.may_form.then(|| start.holders.voters.clone());
-            let group = self.start_group((id, start), raft, state, (bootstrap_vote, forgotten), reader);
+            let group =
+                self.start_group((id, start), raft, state, (bootstrap_vote, forgotten), reader, batcher);
             if !armed(Mutant::ElectionsRigid) {
                 let pacing = Arc::clone(&group).pace_elections(vote_writes);
                 group.tasks.lock().push(tokio::spawn(pacing));
@@ -218,6 +226,7 @@ impl Host {
         state: Arc<State>,
         (bootstrap_vote, forgotten): (BootstrapVote, Option<LogId>),
         log: LogReader,
+        batcher: Arc<Batcher>,
     ) -> Arc<Group> {
         let group = Arc::new(Group {
             id,
@@ -233,7 +242,7 @@ impl Host {
             bootstrap_vote,
             heard_at: Arc::default(),
             clock: GroupClock::new(Arc::clone(&self.clock)),
-            batcher: Batcher::new(),
+            batcher,
             gate: ReadGate::new(),
             member_gate: ReadGate::new(),
             counts: Mutex::default(),
@@ -241,6 +250,7 @@ impl Host {
         });
         *group.tasks.lock() = vec![
             tokio::spawn(Arc::clone(&group).propose_batches()),
+            tokio::spawn(Arc::clone(&group).send_heartbeats(self.origin)),
             tokio::spawn(Arc::clone(&group).serve_readers(false)),
             tokio::spawn(Arc::clone(&group).serve_readers(true)),
             tokio::spawn(Arc::clone(&group).shorten_log(log)),

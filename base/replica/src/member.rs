@@ -21,6 +21,12 @@ pub trait Member: Send + Sync + 'static {
     /// Replicates and applies a command, and returns the machine's reply.
     async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError>;
 
+    /// Works like [`Member::propose`], for a command that carries so many messages and may wait a tick to share
+    /// its entry with others ([`world::rhythm`]).
+    async fn propose_paced(&self, command: Bytes, _messages: usize) -> Result<Bytes, ProposeError> {
+        self.propose(command).await
+    }
+
     /// Returns when this member has proved that it leads and a read that follows is linearizable.
     async fn read_barrier(&self) -> Result<(), ReadError>;
 

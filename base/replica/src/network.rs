@@ -19,6 +19,7 @@
 //! membership.
 
 pub(crate) mod client;
+pub(crate) mod outlook;
 pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod service;

@@ -23,6 +23,8 @@ pub mod mutant;
 pub mod mux;
 #[cfg(feature = "net")]
 pub mod net;
+#[cfg(feature = "net")]
+pub mod rhythm;
 pub mod rights;
 pub mod rng;
 pub mod subject;

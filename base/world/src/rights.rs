@@ -84,6 +84,7 @@ const ROWS: &[Row] = &[
     row(Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlChanges"]),
     row(Peers, Certified(NodeRole::ALL, None), KV, &["ControlExecute"]),
     row(Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
+    row(Peers, Certified(&[Opener], None), "hongbao.queue.v1.Producers", &["Enqueue"]),
     row(Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
     row(Peers, Certified(&[Opener, Control], Some(Operator)), QUEUE, &["Trace"]),
     row(Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),

@@ -13,6 +13,7 @@
 mod background;
 mod environment;
 mod groups;
+mod local_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,7 @@ use world::{Clock, NodeId};
 use self::background::{Background, FOLLOWED_RECORDS};
 pub use self::environment::{Environment, Tuning};
 use self::groups::Groups;
+use self::local_queue::OwnPartitions;
 use crate::authority::direct_writes::{DirectWrites, Journalled};
 use crate::authority::people::takes_two;
 use crate::authority::rights::Checked;
@@ -110,6 +112,12 @@ impl Running {
 
         let kv: Arc<dyn Kv> = Arc::new(placement.directories.kv_client(&cluster));
         let queue = Arc::new(placement.directories.queue_client(&cluster)?);
+        queue.set_local(OwnPartitions::new(
+            &cluster,
+            &node,
+            environment.tls.clone(),
+            &groups.replicas.partitions,
+        ));
         let store = Arc::new(TicketStore::of(Arc::clone(&environment.disk), &node));
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);
@@ -372,7 +380,8 @@ impl Services {
             let writes = DirectWrites::new(admin.node, stores, admin.clock.clone(), takes_two);
             let raft = Checked { port: PortKind::Raft, routes: host.peer_routes().prepare() };
             peers.serve(to_raft, raft, limits.raft);
-            let checked = Checked { port: PortKind::Peers, routes: groups.peer_routes(&admin.kv) };
+            let routes = groups.peer_routes(&admin.kv, peers.stop_signal().subscribe());
+            let checked = Checked { port: PortKind::Peers, routes };
             peers.serve(to_peers, Journalled { checked, writes }, limits.peers);
             if let (Some(first), Some(to_etcd)) = (&groups.first, ports.etcd) {
                 tasks.serve(to_etcd, first.kv.etcd_port(), limits.etcd);

@@ -1,29 +1,39 @@
-//! Batches enqueues for one partition. Messages that arrive while calls are in flight share the next call.
+//! Batches a producer's enqueues. The batches of all partitions leave together, when their [`Rhythm`] is due,
+//! without waiting for earlier answers.
 //!
-//! There is no timer. A message is sent at once if no call is in flight, and batches grow with load. A call
-//! costs the same whatever it holds, so a further call starts only when many callers are waiting.
+//! A caller only joins a batch, on whichever thread it runs. The timer and the calls run on the runtime that made
+//! the client, which is therefore woken for a batch and not for each message.
 //!
-//! Invariant: the messages of one `enqueue` are sent in order, and a batch is sent only after the earlier
-//! ones were accepted. So a key keeps its order whatever fails.
+//! Invariants: the messages of one `enqueue` are sent in order, and a batch of them is sent only after the earlier
+//! ones were accepted. So a key keeps its order whatever fails. A message whose caller has given up is not sent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
 use world::net::leader::{Effect, Terms};
-use world::rpc;
+use world::rhythm::{FULL, Rhythm};
 
+use super::transport::Transport;
 use super::{CALL_DEADLINE, Members, of_each, terms};
 use crate::api::{Enqueued, NewMessage, QueueError};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_LEN_MAX, message_bytes};
 use crate::wire::{pb, unavailable};
 
+/// Maximum calls in flight to one partition.
 const CALLS_MAX: usize = 4;
-/// Units that must wait for each call under way before another one begins.
-const WAITING_PER_CALL: usize = 64;
-/// Bytes that may wait in one batcher; more is refused for now.
+/// Messages for one partition at which all batches leave early. The others then probably fill an entry, too.
+const EARLY_LEN: usize = 2 * FULL;
+/// Bytes for one partition at which all batches leave early.
+const EARLY_BYTES: usize = BATCH_BYTES_MAX / 2;
+/// Bytes that may wait for one partition; more is refused for now.
 const WAITING_BYTES_MAX: usize = 64 * BATCH_BYTES_MAX;
+/// Time for the wait in the batcher and the call together.
+const ANSWER_WITHIN: Duration = CALL_DEADLINE.saturating_mul(2);
 
 type Results = Vec<Result<Enqueued, QueueError>>;
 
@@ -31,35 +41,87 @@ type Results = Vec<Result<Enqueued, QueueError>>;
 struct Unit {
     messages: Vec<NewMessage>,
     bytes: usize,
+    joined: Instant,
     answer: oneshot::Sender<Results>,
 }
 
+/// The units that wait for one partition.
 #[derive(Default)]
-pub(super) struct Waiting {
+struct Lane {
     units: VecDeque<Unit>,
+    len: usize,
     bytes: usize,
+    /// Number of units at the front whose time has come. They wait only for a call to end.
+    released: usize,
     calls: usize,
 }
 
-impl Waiting {
-    fn is_call_due(&self) -> bool {
-        self.calls < CALLS_MAX && self.calls * WAITING_PER_CALL <= self.units.len()
+impl Lane {
+    fn push(&mut self, unit: Unit) {
+        self.len += unit.messages.len();
+        self.bytes += unit.bytes;
+        self.units.push_back(unit);
+    }
+
+    /// Returns true if a full batch could leave now. One that is stuck must not hurry the other partitions.
+    fn is_full(&self) -> bool {
+        self.calls < CALLS_MAX && (EARLY_LEN <= self.len || EARLY_BYTES <= self.bytes)
+    }
+
+    /// Takes the released units that fit one call; `None` if no call can begin.
+    fn begin_call(&mut self) -> Option<Vec<Unit>> {
+        if self.released == 0 || self.calls == CALLS_MAX {
+            return None;
+        }
+        let mut count = 0;
+        let mut len = 0;
+        let mut bytes = 0;
+        for unit in self.units.iter().take(self.released) {
+            if BATCH_LEN_MAX < len + unit.messages.len() || BATCH_BYTES_MAX < bytes + unit.bytes {
+                break;
+            }
+            count += 1;
+            len += unit.messages.len();
+            bytes += unit.bytes;
+        }
+        assert!(0 < count, "a unit alone fits a call");
+        self.released -= count;
+        self.len -= len;
+        self.bytes -= bytes;
+        self.calls += 1;
+        Some(self.units.drain(..count).collect())
     }
 }
 
+struct Waiting {
+    rhythm: Rhythm,
+    lanes: Vec<Lane>,
+    /// Time at which a task will release the waiting units.
+    timer: Option<Instant>,
+}
+
 pub(super) struct ProducerBatcher {
-    pub(super) partition: u32,
     pub(super) partitions: u32,
-    pub(super) members: Arc<Members>,
-    pub(super) waiting: Mutex<Waiting>,
+    pub(super) transport: Transport,
+    members: Arc<Members>,
+    runtime: Handle,
+    waiting: Mutex<Waiting>,
 }
 
 impl ProducerBatcher {
-    pub(super) async fn enqueue(self: &Arc<Self>, messages: Vec<NewMessage>) -> Results {
+    pub(super) fn new(members: Arc<Members>, partitions: u32) -> Arc<ProducerBatcher> {
+        let transport = Transport::new(Arc::clone(members.leaders.directory()));
+        let lanes = (0..partitions).map(|_| Lane::default()).collect();
+        let waiting = Mutex::new(Waiting { rhythm: Rhythm::new(Instant::now()), lanes, timer: None });
+        Arc::new(ProducerBatcher { partitions, transport, members, runtime: Handle::current(), waiting })
+    }
+
+    pub(super) async fn enqueue(self: &Arc<Self>, partition: u32, messages: Vec<NewMessage>) -> Results {
         let count = messages.len();
         let mut results: Results = Vec::with_capacity(count);
         for chunk in chunks(messages) {
-            let answers = self.send(chunk).await;
+            let len = chunk.len();
+            let answers = self.send(partition, chunk).await.unwrap_or_else(|error| vec![Err(error); len]);
             let all_accepted = answers.iter().all(Result::is_ok);
             results.extend(answers);
             if !all_accepted {
@@ -71,84 +133,93 @@ impl ProducerBatcher {
         results
     }
 
-    async fn send(self: &Arc<Self>, messages: Vec<NewMessage>) -> Results {
-        let count = messages.len();
+    async fn send(
+        self: &Arc<Self>,
+        partition: u32,
+        messages: Vec<NewMessage>,
+    ) -> Result<Results, QueueError> {
         let bytes = messages.iter().map(message_bytes).sum();
         let (answer, answered) = oneshot::channel();
-        {
-            let mut waiting = self.waiting.lock();
-            if WAITING_BYTES_MAX < waiting.bytes + bytes {
-                return vec![
-                    Err(unavailable("too many messages are already waiting for this partition"));
-                    count
-                ];
-            }
-            waiting.bytes += bytes;
-            waiting.units.push_back(Unit { messages, bytes, answer });
-            if waiting.is_call_due() {
-                waiting.calls += 1;
-                tokio::spawn(Arc::clone(self).run());
-            }
-        }
-        // The wait in the batcher and the call each have a deadline's time.
-        match tokio::time::timeout(CALL_DEADLINE * 2, answered).await {
-            Ok(Ok(results)) => results,
-            _ => vec![
-                Err(QueueError::Unknown("the queue did not answer within the deadline".to_owned()));
-                count
-            ],
-        }
+        self.join(partition, Unit { messages, bytes, joined: Instant::now(), answer })?;
+        answered.await.map_err(|_| QueueError::Unknown("the call ended without an answer".to_owned()))
     }
 
-    async fn run(self: Arc<Self>) {
-        while let Some(units) = self.take_batch() {
-            let lens: Vec<usize> = units.iter().map(|unit| unit.messages.len()).collect();
-            let (messages, answers): (Vec<_>, Vec<_>) =
-                units.into_iter().map(|unit| (unit.messages, unit.answer)).unzip();
-            let messages: Vec<NewMessage> = messages.into_iter().flatten().collect();
-            let mut results = self.carry(messages).await.into_iter();
-            for (len, answer) in lens.into_iter().zip(answers) {
-                // A caller that does not listen any more has given up on the outcome.
-                let _ = answer.send(results.by_ref().take(len).collect());
-            }
+    /// Adds a unit to its batch, and sees to it that the batch leaves in time.
+    fn join(self: &Arc<Self>, partition: u32, unit: Unit) -> Result<(), QueueError> {
+        let now = unit.joined;
+        let waiting = &mut *self.waiting.lock();
+        let lane = &mut waiting.lanes[partition as usize];
+        if WAITING_BYTES_MAX < lane.bytes + unit.bytes {
+            return Err(unavailable("too many messages are already waiting for this partition"));
         }
+        lane.push(unit);
+        waiting.rhythm.join(now);
+        let due = if lane.is_full() { now } else { waiting.rhythm.due().unwrap_or(now) };
+        if waiting.timer.is_none_or(|timer| due < timer) {
+            waiting.timer = Some(due);
+            self.runtime.spawn(Arc::clone(self).release_at(due));
+        }
+        Ok(())
     }
 
-    /// The next units that fit one call; `None` ends this runner.
-    fn take_batch(&self) -> Option<Vec<Unit>> {
+    async fn release_at(self: Arc<Self>, due: Instant) {
+        // Even a sleep into the past lasts until the timer's next millisecond.
+        if Instant::now() < due {
+            sleep_until(due).await;
+        }
         let mut waiting = self.waiting.lock();
-        let mut units = Vec::new();
-        let mut len = 0;
-        let mut bytes = 0;
-        while let Some(unit) = waiting.units.front() {
-            let fits = len + unit.messages.len() <= BATCH_LEN_MAX && bytes + unit.bytes <= BATCH_BYTES_MAX;
-            if !fits && !units.is_empty() {
-                break;
-            }
-            assert!(fits, "a unit alone fits a call");
-            let unit = waiting.units.pop_front().expect("it was looked at above");
-            len += unit.messages.len();
-            bytes += unit.bytes;
-            waiting.bytes -= unit.bytes;
-            units.push(unit);
+        if waiting.timer.take_if(|timer| *timer == due).is_none() {
+            return; // The batches have left early.
         }
-        if units.is_empty() {
-            waiting.calls -= 1;
-            return None;
+        waiting.rhythm.leave(Instant::now());
+        for (partition, lane) in (0..).zip(&mut waiting.lanes) {
+            lane.released = lane.units.len();
+            self.begin_calls(partition, lane);
         }
-        Some(units)
     }
 
-    async fn carry(&self, messages: Vec<NewMessage>) -> Results {
+    fn begin_calls(self: &Arc<Self>, partition: u32, lane: &mut Lane) {
+        while let Some(units) = lane.begin_call() {
+            self.runtime.spawn(Arc::clone(self).call(partition, units));
+        }
+    }
+
+    async fn call(self: Arc<Self>, partition: u32, mut units: Vec<Unit>) {
+        let callers = units.len();
+        let deadline = units[0].joined + ANSWER_WITHIN;
+        units.retain(|unit| !unit.answer.is_closed());
+        let lens: Vec<usize> = units.iter().map(|unit| unit.messages.len()).collect();
+        let messages = units.iter_mut().flat_map(|unit| unit.messages.drain(..)).collect();
+        let mut results = self.carry(partition, messages, deadline).await.into_iter();
+        // Before the answers, or a caller who returns at once would be counted twice.
+        self.end_call(partition, callers);
+        for (len, unit) in lens.into_iter().zip(units) {
+            // A caller that does not listen any more has given up on the outcome.
+            let _ = unit.answer.send(results.by_ref().take(len).collect());
+        }
+    }
+
+    fn end_call(self: &Arc<Self>, partition: u32, callers: usize) {
+        let mut waiting = self.waiting.lock();
+        waiting.rhythm.answered(callers);
+        let lane = &mut waiting.lanes[partition as usize];
+        lane.calls -= 1;
+        self.begin_calls(partition, lane);
+    }
+
+    async fn carry(&self, partition: u32, messages: Vec<NewMessage>, deadline: Instant) -> Results {
         let count = messages.len();
-        let partition = self.partition;
-        let partitions = self.partitions;
-        let request = pb::EnqueueRequest { partition, messages, partitions };
+        if count == 0 {
+            return Vec::new();
+        }
+        let request = pb::EnqueueRequest { partition, messages, partitions: self.partitions };
+        let usual = terms(Effect::Idempotent);
         // Not patient: past the high-water mark the caller must hear it.
-        let terms = Terms { patient: false, ..terms(Effect::Idempotent) };
-        match self.members.call(partition, terms, &request, rpc!(enqueue)).await {
+        let terms = Terms { patient: false, deadline: usual.deadline.min(deadline), ..usual };
+        let attempt = |node, patience| self.transport.enqueue(node, &request, patience);
+        match self.members.leaders.call(partition, terms, attempt).await {
             Ok(answer) => of_each(count, answer.reply.results.into_iter().map(Into::into).collect()),
-            Err(error) => vec![Err(error); count],
+            Err(error) => vec![Err(error.into()); count],
         }
     }
 }
@@ -176,22 +247,6 @@ fn chunks(messages: Vec<NewMessage>) -> Vec<Vec<NewMessage>> {
 mod tests {
     use super::*;
     use bytes::Bytes;
-
-    #[test]
-    fn one_leaves_at_once_and_further_calls_begin_for_many() {
-        let mut waiting = Waiting::default();
-        let mut begun = Vec::new();
-        for arrived in 1..200 {
-            let (answer, _) = oneshot::channel();
-            waiting.units.push_back(Unit { messages: Vec::new(), bytes: 0, answer });
-            if waiting.is_call_due() {
-                waiting.calls += 1;
-                waiting.units.clear();
-                begun.push(arrived);
-            }
-        }
-        assert_eq!(begun, [1, 65, 193]);
-    }
 
     #[test]
     fn chunks_fit_a_call_and_keep_the_order() {

@@ -4,6 +4,8 @@
 //! proposal costs the same whatever it holds, so one that would be smaller than the last waits briefly for more. So
 //! batches grow with load, and a single caller never waits.
 //!
+//! While paced commands arrive, their [`Rhythm`] decides instead, and all other commands ride in their entries.
+//!
 //! Invariant: each command is answered exactly once. The answer is "refused" or "not the leader" only if the
 //! command certainly reached no log. Every other failure is "unknown".
 //!
@@ -21,8 +23,9 @@ use openraft::raft::ClientWriteResult;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
+use world::rhythm::{FULL, Rhythm, TICK};
 
-use crate::backlog::{Backlog, Bounds, Full};
+use crate::backlog::{Backlog, Bounds, Full, Place};
 use crate::error::ProposeError;
 use crate::group::Group;
 use crate::limits::{
@@ -32,31 +35,54 @@ use crate::limits::{
 use crate::member::Member;
 use crate::member_id::node_of;
 use crate::state::Check;
-use crate::types::{Proposal, TypeConfig};
+use crate::types::TypeConfig;
 
 type Outcome = Result<Bytes, ProposeError>;
 type Caller = oneshot::Sender<Outcome>;
 
+/// The way in which a command waits for others.
+#[derive(Clone, Copy)]
+pub(crate) enum Urgency {
+    Prompt,
+    Paced { messages: usize },
+}
+
 pub(crate) struct Batcher {
     backlog: Mutex<Backlog<Caller>>,
+    /// Locked after the backlog, where both are needed.
+    pace: Mutex<Pace>,
     arrived: Notify,
 }
 
+/// The paced commands that wait.
+struct Pace {
+    rhythm: Rhythm,
+    messages: usize,
+}
+
 impl Batcher {
-    pub(crate) fn new() -> Batcher {
+    /// Creates a batcher whose ticks count from `origin`.
+    pub(crate) fn new(origin: Instant) -> Batcher {
         let bounds = Bounds {
             backlog_commands_max: BACKLOG_COMMANDS_MAX,
             backlog_bytes_max: BACKLOG_BYTES_MAX,
             proposal_commands_max: PROPOSAL_COMMANDS_MAX,
             proposal_bytes_max: PROPOSAL_BYTES_MAX,
         };
-        Batcher { backlog: Mutex::new(Backlog::new(bounds)), arrived: Notify::new() }
+        let pace = Mutex::new(Pace { rhythm: Rhythm::new(origin), messages: 0 });
+        Batcher { backlog: Mutex::new(Backlog::new(bounds)), pace, arrived: Notify::new() }
     }
 
-    pub(crate) async fn propose(&self, check: Check, command: Bytes, deadline: Duration) -> Outcome {
+    pub(crate) async fn propose(
+        &self,
+        check: Check,
+        command: Bytes,
+        urgency: Urgency,
+        deadline: Duration,
+    ) -> Outcome {
         check(&command).map_err(ProposeError::Invalid)?;
         let (caller, mut reply) = oneshot::channel();
-        let place = self.backlog.lock().push(command, caller).map_err(refusal)?;
+        let place = self.push(command, urgency, caller).map_err(refusal)?;
         self.arrived.notify_one();
         let unknown = |reason: &str| Err(ProposeError::Unknown(reason.to_owned()));
         match tokio::time::timeout(deadline, &mut reply).await {
@@ -67,6 +93,45 @@ impl Batcher {
             // Taken between the deadline and the withdrawal: the answer may be there already.
             Err(_) => reply.try_recv().unwrap_or_else(|_| unknown("no reply within the deadline")),
         }
+    }
+
+    fn push(&self, command: Bytes, urgency: Urgency, caller: Caller) -> Result<Place, Full> {
+        let mut backlog = self.backlog.lock();
+        let place = backlog.push(command, caller)?;
+        if let Urgency::Paced { messages } = urgency {
+            let mut pace = self.pace.lock();
+            pace.rhythm.join(Instant::now());
+            pace.messages += messages;
+        }
+        Ok(place)
+    }
+
+    /// Returns the time at which the rhythm sends the waiting commands; `None` if it is idle or none waits.
+    fn paced_for(&self, now: Instant) -> Option<Instant> {
+        let backlog = self.backlog.lock();
+        let pace = self.pace.lock();
+        let idle_from = pace.rhythm.idle_from();
+        let has_riders = 0 < backlog.len() && now < idle_from;
+        let due = pace.rhythm.due().or(has_riders.then_some(idle_from))?;
+        Some(if FULL <= pace.messages || backlog.fills_proposal() { now } else { due })
+    }
+
+    /// Takes the commands of the next proposal. Also returns the number of callers that leave the rhythm's batch.
+    fn take(&self) -> (Vec<(Bytes, Caller)>, usize) {
+        let mut backlog = self.backlog.lock();
+        let mut pace = self.pace.lock();
+        pace.messages = 0;
+        (backlog.take(), pace.rhythm.leave(Instant::now()))
+    }
+
+    fn answered(&self, paced: usize) {
+        self.pace.lock().rhythm.answered(paced);
+    }
+
+    /// Returns the time by which another entry follows if the load goes on; `None` if the rhythm is idle.
+    pub(crate) fn next_entry_by(&self, now: Instant) -> Option<Instant> {
+        let idle_from = self.pace.lock().rhythm.idle_from();
+        (now < idle_from).then(|| idle_from + TICK)
     }
 
     pub(crate) fn close(&self) {
@@ -107,36 +172,44 @@ impl Latest {
 
 impl Group {
     pub(crate) async fn propose_batches(self: Arc<Self>) {
-        let Batcher { backlog, arrived } = &self.batcher;
+        let Batcher { backlog, arrived, .. } = &*self.batcher;
         let mut in_flight = FuturesUnordered::new();
         let mut latest = Latest { commands: 1, at: Instant::now() };
         loop {
             let mut delayed_until = None;
             while in_flight.len() < PROPOSALS_IN_FLIGHT_MAX {
-                delayed_until = latest.delays(backlog.lock().len(), Instant::now());
-                if delayed_until.is_some() {
+                let now = Instant::now();
+                let waiting = backlog.lock().len();
+                let paced_for = self.batcher.paced_for(now);
+                delayed_until =
+                    paced_for.or_else(|| latest.delays(waiting, now)).filter(|until| now < *until);
+                if waiting == 0 || delayed_until.is_some() {
                     break;
                 }
-                if 1 < latest.commands {
+                if paced_for.is_none() && 1 < latest.commands {
                     self.batcher.gather().await;
                 }
-                let taken = backlog.lock().take();
+                let (taken, paced) = self.batcher.take();
                 if taken.is_empty() {
+                    self.batcher.answered(paced);
                     break;
                 }
                 latest = Latest { commands: taken.len(), at: Instant::now() };
                 let (commands, callers): (Vec<Bytes>, Vec<Caller>) = taken.into_iter().unzip();
-                let proposal = Proposal::pack(self.now().0, commands.iter().map(Bytes::as_ref));
+                let proposal = self.state.pack(self.now(), &commands);
                 let (responder, result) = ProgressResponder::complete_only();
                 match self.raft.client_write_ff(proposal, Some(responder)).await {
-                    Ok(()) => in_flight.push(async move { (result.await.ok(), callers) }),
+                    Ok(()) => in_flight.push(async move { (result.await.ok(), callers, paced) }),
                     // The request did not reach the core, so nothing was appended. Another member will lead.
                     Err(_stopped) => answer_all(callers, &ProposeError::NotLeader { hint: None }),
                 }
             }
             tokio::select! {
                 biased;
-                Some((result, callers)) = in_flight.next(), if !in_flight.is_empty() => self.settle(result, callers),
+                Some((result, callers, paced)) = in_flight.next(), if !in_flight.is_empty() => {
+                    self.batcher.answered(paced);
+                    self.settle(result, callers);
+                }
                 () = arrived.notified(), if in_flight.len() < PROPOSALS_IN_FLIGHT_MAX => {}
                 () = sleep_until(delayed_until.unwrap_or(latest.at)), if delayed_until.is_some() => {}
             }
@@ -187,7 +260,7 @@ mod tests {
 
     #[tokio::test]
     async fn ready_commands_come_along_and_late_ones_are_not_waited_for() {
-        let batcher = Arc::new(Batcher::new());
+        let batcher = Arc::new(Batcher::new(Instant::now()));
         let push = |batcher: &Batcher| {
             let (caller, _) = oneshot::channel();
             batcher.backlog.lock().push(Bytes::from_static(b"command"), caller).expect("room");
@@ -209,6 +282,27 @@ mod tests {
         assert_eq!(batcher.backlog.lock().len(), 11);
         batcher.gather().await;
         assert_eq!(batcher.backlog.lock().len(), 12, "it came later");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn prompt_commands_ride_with_paced_ones_and_a_full_entry_leaves_early() {
+        let now = Instant::now();
+        let batcher = Batcher::new(now);
+        let push = |urgency| batcher.push(Bytes::new(), urgency, oneshot::channel().0).expect("room");
+        push(Urgency::Prompt);
+        assert_eq!((batcher.paced_for(now), batcher.next_entry_by(now)), (None, None));
+        push(Urgency::Paced { messages: 1 });
+        assert_eq!(batcher.paced_for(now), Some(now), "the path was idle");
+        assert_eq!(batcher.take().1, 1);
+        assert_eq!(batcher.next_entry_by(now), Some(now + 2 * TICK));
+
+        push(Urgency::Prompt);
+        assert_eq!(batcher.paced_for(now), Some(now + TICK));
+        assert_eq!(batcher.paced_for(now + TICK), None, "no entry came to ride in");
+        push(Urgency::Paced { messages: FULL - 1 });
+        assert_eq!(batcher.paced_for(now), Some(now + TICK));
+        push(Urgency::Paced { messages: 1 });
+        assert_eq!(batcher.paced_for(now), Some(now));
     }
 
     #[test]

@@ -39,6 +39,8 @@ pub struct LogStore {
     pub flushed_next: Option<FlushedNext>,
     pub cache_bytes_max: usize,
     pub(crate) vote_writes: watch::Sender<VoteWrite>,
+    /// The index after the entry that was last appended.
+    pub(crate) appended_next: watch::Sender<u64>,
 }
 
 impl LogStore {
@@ -54,6 +56,7 @@ impl LogStore {
             flushed_next: None,
             cache_bytes_max: CACHE_BYTES_MAX,
             vote_writes: watch::Sender::default(),
+            appended_next: watch::Sender::default(),
         })
     }
 
@@ -189,7 +192,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             tail.evict(self.cache_bytes_max, self.durable_next.load(Ordering::Acquire));
             tail.next()
         };
-        self.submit(batch, next, move |outcome| callback.io_completed(outcome))
+        self.submit(batch, next, move |outcome| callback.io_completed(outcome))?;
+        self.appended_next.send_replace(next);
+        Ok(())
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

@@ -25,6 +25,7 @@ use tonic::{Request, Response, Status};
 use world::GroupId;
 use world::mutant::{Mutant, armed};
 
+use super::outlook::Outlook;
 use super::pace::BeatPace;
 use super::snapshot;
 use super::wire::{
@@ -49,6 +50,7 @@ pub(crate) struct Factory {
     pub(crate) group: GroupId,
     pub(crate) links: Arc<Links>,
     pub(crate) pace: BeatPace,
+    pub(crate) outlook: Outlook,
     /// The last entry that this disk has held and deleted (`log::departure`).
     pub(crate) forgotten: Option<LogId>,
 }
@@ -58,6 +60,7 @@ pub(crate) struct Client {
     /// True if it is for heartbeats, which share another stream than replication.
     beats: bool,
     pace: BeatPace,
+    outlook: Outlook,
     forgotten: Option<LogId>,
     /// The link, or an error text if the address or the member id is invalid.
     link: Result<Arc<Link>, String>,
@@ -69,7 +72,8 @@ impl Factory {
             Some(member) => self.links.to(Some(member), &peer.addr).map_err(|error| error.to_string()),
             None => Err(format!("{target:#x} is not a valid member id")),
         };
-        Client { group: self.group, beats, pace: self.pace, forgotten: self.forgotten, link }
+        let outlook = self.outlook.clone();
+        Client { group: self.group, beats, pace: self.pace, outlook, forgotten: self.forgotten, link }
     }
 }
 
@@ -150,7 +154,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         }
         Box::pin(async move {
             let channel = self.link()?.open_session().await.map_err(unreachable)?;
-            Ok(run(self.group, channel, input).boxed())
+            Ok(run(self.group, channel, input, self.outlook.clone()).boxed())
         })
     }
 
@@ -205,6 +209,7 @@ struct Session<S> {
     group: GroupId,
     channel: SessionChannel,
     requests: S,
+    outlook: Outlook,
     exhausted: bool,
     over: bool,
     window: Window,
@@ -214,12 +219,20 @@ fn run<'s, S>(
     group: GroupId,
     channel: SessionChannel,
     requests: S,
+    outlook: Outlook,
 ) -> impl Stream<Item = Rpc<AppendResult>> + Send + 's
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
-    let session =
-        Session { group, channel, requests, exhausted: false, over: false, window: Window::default() };
+    let session = Session {
+        group,
+        channel,
+        requests,
+        outlook,
+        exhausted: false,
+        over: false,
+        window: Window::default(),
+    };
     stream::unfold(session, |mut session| async move {
         let answer = session.next_answer().await?;
         // Anything but agreement ends a session; Raft looks at where it stands and opens another.
@@ -235,10 +248,14 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<S> {
                 return None;
             }
             let patience = self.window.patience();
+            let next_request = async {
+                self.outlook.request_due().await;
+                self.requests.next().await
+            };
             tokio::select! {
                 biased;
                 reply = self.channel.replies.recv() => return Some(self.take(reply)),
-                request = self.requests.next(), if !self.exhausted && self.window.is_open() => match request {
+                request = next_request, if !self.exhausted && self.window.is_open() => match request {
                     Some(request) => {
                         if let Err(reason) = self.send(&request).await {
                             return Some(Err(unreachable(reason)));
@@ -254,6 +271,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<S> {
     }
 
     async fn send(&mut self, request: &AppendRequest) -> Result<(), String> {
+        self.outlook.sent(request);
         let request = append_to_pb(request);
         let size = request.encoded_len();
         let session = self.channel.session;

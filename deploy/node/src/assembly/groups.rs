@@ -13,7 +13,9 @@ use kvsvr::etcd::{Identity, MemberInfo};
 use kvsvr::machine::control::ControlMachine;
 use kvsvr::quota::Quota;
 use kvsvr::server::{DataGroups, KvGroups, KvServer};
+use queue::service::Service;
 use replica::host::Host;
+use tokio::sync::watch;
 use tonic::service::Routes;
 
 use super::environment::Environment;
@@ -58,14 +60,16 @@ impl Groups {
         Ok(Groups { replicas, first })
     }
 
-    pub fn peer_routes(&self, kv: &Arc<dyn Kv>) -> Routes {
+    pub fn peer_routes(&self, kv: &Arc<dyn Kv>, stopping: watch::Receiver<bool>) -> Routes {
         let routes = match &self.first {
             Some(first) => first.kv.peer_routes(Routes::default()),
             None => {
                 kvsvr::server::data_routes(Routes::default(), data_groups(&self.replicas), Arc::clone(kv))
             }
         };
-        queue::service::Service::add_held(routes, Arc::clone(&self.replicas.partitions)).prepare()
+        let partitions = &self.replicas.partitions;
+        let routes = Service::add_held(routes, Arc::clone(partitions));
+        Service::add_streams(routes, Arc::clone(partitions), stopping).prepare()
     }
 }
 

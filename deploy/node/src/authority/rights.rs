@@ -124,7 +124,7 @@ fn check(path: &str, record: &str, caller: &Subject) -> Result<(), String> {
 }
 
 /// Refuses a call at a port between nodes to a caller who may not make it.
-fn check_call(port: PortKind, path: &str, caller: &Subject) -> Result<(), String> {
+pub(crate) fn check_call(port: PortKind, path: &str, caller: &Subject) -> Result<(), String> {
     let Some(Right::Certified(nodes, people)) = port.method_right(path) else {
         return Err(format!("this version of hongbao does not serve the call {path} at this port"));
     };

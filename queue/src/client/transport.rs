@@ -1,0 +1,120 @@
+//! Carries an enqueue to one member: directly within this process, and otherwise on one stream for each node.
+//!
+//! Invariant: an attempt falls back to the unary call only if the member has rejected the stream itself, and so
+//! has read nothing from it. Nodes up to release 0.2.0 do that.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+use world::NodeId;
+use world::mux::{CallError, Mux};
+use world::net::directory::Directory;
+use world::net::leader::{GroupError, MemberError};
+
+use crate::limits::GRPC_BYTES_MAX;
+use crate::wire::pb::producers_client::ProducersClient;
+use crate::wire::pb::{EnqueueReply, EnqueueRequest, StreamedReply};
+use crate::wire::{PartitionError, member_error};
+
+/// Time after which a member that rejected the stream is offered it again. It may have been upgraded.
+const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(10);
+
+/// The partitions in a producer's own process.
+#[async_trait]
+pub trait LocalPartitions: Send + Sync {
+    /// Returns true if `node` is this process, and its port would accept an enqueue from itself.
+    fn serves(&self, node: NodeId) -> bool;
+
+    async fn enqueue(&self, request: EnqueueRequest) -> Result<EnqueueReply, PartitionError>;
+}
+
+pub(super) struct Transport {
+    directory: Arc<Directory>,
+    pub(super) local: OnceLock<Box<dyn LocalPartitions>>,
+    streams: Mutex<BTreeMap<NodeId, Stream>>,
+}
+
+struct Stream {
+    mux: Mux,
+    address: String,
+    rejected_at: Option<Instant>,
+}
+
+impl Transport {
+    pub(super) fn new(directory: Arc<Directory>) -> Transport {
+        Transport { directory, local: OnceLock::new(), streams: Mutex::default() }
+    }
+
+    /// Makes one attempt at one member.
+    pub(super) async fn enqueue(
+        &self,
+        node: NodeId,
+        request: &EnqueueRequest,
+        patience: Duration,
+    ) -> Result<EnqueueReply, MemberError> {
+        if let Some(local) = self.local.get().filter(|local| local.serves(node)) {
+            return local.enqueue(request.clone()).await.map_err(|error| member_error(&error.into()));
+        }
+        if let Some(mux) = self.stream_to(node) {
+            match mux.call(request.encode_to_vec().into(), patience).await {
+                // A body that cannot be read has no outcome, and is therefore unknown.
+                Ok(body) => return StreamedReply::decode(body).unwrap_or_default().into(),
+                Err(CallError::Unopened(status)) if is_rejection(&status) => self.note_rejection(node),
+                Err(error) => return Err(stream_error(error)),
+            }
+        }
+        let answer = super::rpc_to(&self.directory, node)?.enqueue(request.clone()).await;
+        answer.map(Response::into_inner).map_err(|status| member_error(&status))
+    }
+
+    /// Returns the stream to a node; `None` if the node is unknown, or has just rejected it.
+    fn stream_to(&self, node: NodeId) -> Option<Mux> {
+        let listing = self.directory.listing();
+        let address = listing.addresses.get(&node)?;
+        let mut streams = self.streams.lock();
+        streams.retain(|node, stream| listing.addresses.get(node) == Some(&stream.address));
+        if let Some(stream) = streams.get(&node) {
+            let is_offered = stream.rejected_at.is_none_or(|at| OFFER_AGAIN_AFTER <= at.elapsed());
+            return is_offered.then(|| stream.mux.clone());
+        }
+        let mux = start_stream(self.directory.channel(node)?);
+        streams.insert(node, Stream { mux: mux.clone(), address: address.clone(), rejected_at: None });
+        Some(mux)
+    }
+
+    fn note_rejection(&self, node: NodeId) {
+        if let Some(stream) = self.streams.lock().get_mut(&node) {
+            stream.rejected_at = Some(Instant::now());
+        }
+    }
+}
+
+fn start_stream(channel: Channel) -> Mux {
+    Mux::start(move |calls| {
+        let mut client = ProducersClient::new(channel.clone()).max_decoding_message_size(GRPC_BYTES_MAX);
+        async move { client.enqueue(calls).await.map(Response::into_inner) }.boxed()
+    })
+}
+
+/// Returns true if a call has reached no service. With TLS, a node denies the calls that it does not know.
+fn is_rejection(status: &Status) -> bool {
+    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
+}
+
+fn stream_error(error: CallError) -> MemberError {
+    match error {
+        CallError::Unopened(status) => member_error(&status),
+        CallError::Full => MemberError::Unreachable(error.to_string()),
+        CallError::Late | CallError::Broken(_) | CallError::Refused(_) => {
+            GroupError::Unknown(error.to_string()).into()
+        }
+    }
+}
