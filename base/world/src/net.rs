@@ -2,13 +2,14 @@
 //!
 //! This file only declares and re-exports. The files name each other in one direction, from top to bottom:
 //! ```text
-//!   serving     serve > fast_path, body, authority > listener > port
+//!   serving     serve > accept, fast_path, body, authority > listener > port
 //!   calling     fetch > web_client > http_client, dialler;  leader > directory > grpc;  tls_net, tcp > names
 //!   security    tls > certificate
 //!   limits      memory_budget, auth_throttle > connections, fair_share, proxies > source
 //!   bytes       transport > identity, threads > buffers;  frames, pages, oversized
 //! ```
 
+mod accept;
 mod auth_throttle;
 mod authority;
 mod body;

@@ -224,11 +224,24 @@ impl<C: Idle> Connections<C> {
         }
     }
 
+    pub fn count(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Returns true if a connection from this source would displace no other.
+    pub fn has_room(&self, source: Source) -> bool {
+        !self.has_used_share(source) && self.open.len() < self.limits.connections
+    }
+
+    fn has_used_share(&self, source: Source) -> bool {
+        let of_source = self.of_source.get(&source).map_or(0, BTreeSet::len);
+        of_source >= self.limits.connections_per_source && !source.is_proxy()
+    }
+
     /// Lists a connection if there is room. Returns its id, and the idle connection that must close for it.
     pub fn admit(&mut self, source: Source, connection: C, now_ms: u64) -> Option<(u64, Option<C>)> {
-        let of_source = self.of_source.get(&source).map_or(0, BTreeSet::len);
         let mut closed = None;
-        if of_source >= self.limits.connections_per_source && !source.is_proxy() {
+        if self.has_used_share(source) {
             closed = Some(self.close_idle(Some(source), now_ms)?);
         } else if self.open.len() >= self.limits.connections {
             closed = Some(self.close_idle(None, now_ms)?);

@@ -4,7 +4,6 @@
 //! requires an identity, the connection has one before anything else is read from it.
 
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +14,6 @@ use std::time::Duration;
 use http::Response;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::body::Body;
 
@@ -40,6 +38,9 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// source may use half. At the limit the oldest handshake ends, so a caller who only starts handshakes blocks
 /// nobody.
 const HANDSHAKES_MAX: usize = 4_096;
+/// Maximum number of handshakes that were ended for a newcomer and still hold their sockets, because no processor
+/// was free to close them. Beyond it a newcomer displaces nobody.
+pub(super) const DISPLACED_MAX: usize = 256;
 
 pub(super) struct Listener {
     pub limits: Limits,
@@ -105,6 +106,11 @@ impl Listener {
         };
         self.shed(closed);
         Some(ConnectionPermit { id, watch })
+    }
+
+    /// Returns true if connections need no handshake.
+    pub fn is_plain(&self) -> bool {
+        matches!(self.security, Security::Plain)
     }
 
     pub fn close_idle(&self) {
@@ -173,42 +179,28 @@ impl ConnectionPermit {
         self.watch.source
     }
 
-    /// Authenticates a new connection as the port requires. Returns `None` if that fails or takes too long.
-    pub(super) async fn greet(&self, connection: Connection) -> Option<Connection> {
-        let connection = match &self.watch.listener.security {
-            Security::Plain => connection,
-            _ => self.handshake(connection).await?,
-        };
+    /// Records the identity that the connection has proved, if any.
+    pub(super) fn identify(&self, connection: &Connection) {
         if let Some(identity) = &connection.identity {
             let is_first = self.watch.identity.set(Arc::clone(identity)).is_ok();
-            assert!(is_first, "a connection is greeted once");
+            assert!(is_first, "a connection is identified once");
         }
-        Some(connection)
     }
 
-    async fn handshake(&self, connection: Connection) -> Option<Connection> {
-        let watch = &self.watch;
-        let listener = &self.watch.listener;
-        let admitted = listener.handshakes.lock().admit(watch.source, Arc::clone(watch), listener.now_ms());
-        let (id, closed) = admitted?;
+    /// Takes a place for the connection's handshake. `unfinished` counts the listener's handshakes that hold a
+    /// socket, including displaced ones.
+    pub(super) fn admit_handshake(self, unfinished: usize) -> Option<Handshake> {
+        let Watch { listener, source, .. } = &*self.watch;
+        let mut handshakes = listener.handshakes.lock();
+        let displaced = unfinished.saturating_sub(handshakes.count());
+        if displaced >= DISPLACED_MAX && !handshakes.has_room(*source) {
+            listener.common.refusals.count(Reason::NoRoom);
+            return None;
+        }
+        let (id, closed) = handshakes.admit(*source, Arc::clone(&self.watch), listener.now_ms())?;
+        drop(handshakes);
         listener.shed(closed);
-        let mut apart = JoinSet::new();
-        let greeted = tokio::select! {
-            biased;
-            _ = self.dismissed() => None,
-            greeted = timeout(HANDSHAKE_WITHIN, accept(listener, connection, &mut apart)) => Some(greeted),
-        };
-        // What was given up keeps its place until it is dropped.
-        apart.shutdown().await;
-        listener.handshakes.lock().remove(id);
-        let error = match greeted? {
-            Ok(Ok(connection)) => return Some(connection),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("the TLS handshake took longer than {} s", HANDSHAKE_WITHIN.as_secs()),
-        };
-        listener.common.refusals.count(Reason::Handshake);
-        listener.warn(&format_args!("{} was refused: {error}", watch.source));
-        None
+        Some(Handshake { id, permit: self })
     }
 
     /// Returns the time that the connection may stay without a call.
@@ -297,17 +289,34 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Performs a handshake. Users' handshakes run on threads of their own, as tasks in `apart`.
-async fn accept(
-    Listener { security, preferred, threads, .. }: &Listener,
-    connection: Connection,
-    apart: &mut JoinSet<io::Result<Connection>>,
-) -> io::Result<Connection> {
-    let preferred = *preferred;
-    let Some(threads) = threads else { return security.accept(connection, preferred).await };
-    let security = security.clone();
-    apart.spawn_on(async move { security.accept(connection, preferred).await }, threads.handshakes());
-    apart.join_next().await.expect("one was spawned")?
+/// One connection's place among the handshakes in progress.
+pub(super) struct Handshake {
+    id: u64,
+    permit: ConnectionPermit,
+}
+
+impl Handshake {
+    /// Authenticates the connection as the port requires. Returns `None` if that fails or takes too long.
+    pub async fn perform(self, connection: Connection) -> Option<(Connection, ConnectionPermit)> {
+        let Handshake { id, permit } = self;
+        let listener = Arc::clone(&permit.watch.listener);
+        let greeted = tokio::select! {
+            biased;
+            _ = permit.dismissed() => None,
+            greeted = timeout(HANDSHAKE_WITHIN, listener.security.accept(connection, listener.preferred)) => {
+                Some(greeted)
+            }
+        };
+        listener.handshakes.lock().remove(id);
+        let error = match greeted? {
+            Ok(Ok(connection)) => return Some((connection, permit)),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("the TLS handshake took longer than {} s", HANDSHAKE_WITHIN.as_secs()),
+        };
+        listener.common.refusals.count(Reason::Handshake);
+        listener.warn(&format_args!("{} was refused: {error}", permit.source()));
+        None
+    }
 }
 
 /// Watches the bytes of a connection to detect when a request's head begins.

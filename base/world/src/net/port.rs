@@ -33,7 +33,7 @@ pub struct Port {
     pub preferred: HttpVersion,
     /// Proxies in front of it.
     pub proxies: Arc<Proxies>,
-    /// Threads that serve the connections. With `None`, the runtime that accepts them does.
+    /// Threads that accept and serve the connections. With `None`, the current runtime does.
     pub threads: Option<Arc<UserThreads>>,
 }
 

@@ -1,19 +1,16 @@
 //! The one way to serve a port. Every listener's connections are accepted, timed and closed here. Their first
 //! bytes tell HTTP/1.1, HTTP/2 and gRPC apart (docs/design/edge.md).
 //!
-//! Invariant: a caller can take from others only what [`Limits`] allow. Errors of `accept`, including a lack
-//! of file descriptors, neither end the listener nor keep a processor busy. When [`serve`] returns, all its
+//! Invariant: a caller can take from others only what [`Limits`] allow. When [`serve`] returns, all its
 //! connections are closed.
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Response};
@@ -24,13 +21,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::io::AsyncReadExt;
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError};
 use tower::ServiceExt;
 
+use super::accept::{FINISH_WITHIN, accept};
 use super::authority::AuthorityFilter;
 use super::body::{Answer, TimedBody, call_deadline, exceeded};
 use super::connections::Limits;
@@ -50,10 +46,6 @@ mod tests;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// Bytes that are buffered of an HTTP/1.1 connection, a request's head among them.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
-/// Pause after an error that more connections would only repeat.
-const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
-/// Time that calls under way have to finish when their connection or listener ends.
-const FINISH_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// A type-erased service, so that a node does not compile HTTP once for each port.
 type Handler = dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
@@ -107,62 +99,6 @@ pub async fn serve_streams<F: Future<Output = ()> + Send + 'static>(
         drive(connection, permit)
     };
     accept(incoming, drive, Listener::new(port), stopped).await;
-}
-
-async fn accept<F: Future<Output = ()> + Send + 'static>(
-    mut incoming: Incoming,
-    drive: impl Fn(Connection, ConnectionPermit) -> F + Clone + Send + 'static,
-    listener: Arc<Listener>,
-    stopped: impl Future<Output = ()>,
-) {
-    let mut connections = JoinSet::new();
-    let here = Handle::current();
-    let mut stopped = pin!(stopped);
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = &mut stopped => break,
-            accepted = incoming.next() => accepted,
-        };
-        while connections.try_join_next().is_some() {}
-        match accepted {
-            Some(Ok(connection)) => {
-                if let Some(permit) = listener.admit(connection.peer()) {
-                    let drive = drive.clone();
-                    let task = async move {
-                        // Boxed: it is over before the connection's long life begins.
-                        let greeted = Box::pin(permit.greet(connection)).await;
-                        if let Some(connection) = greeted {
-                            let driving = drive(connection, permit);
-                            driving.await;
-                        }
-                    };
-                    let thread = listener.threads.as_ref().map_or(&here, |threads| threads.next());
-                    connections.spawn_on(task, thread);
-                }
-            }
-            Some(Err(error)) if is_callers(&error) => {}
-            Some(Err(error)) => {
-                // The usual cause is a lack of file descriptors, and closing an idle connection frees one.
-                listener.close_idle();
-                listener.warn(&format_args!("cannot accept connections: {error}"));
-                sleep(PAUSE_AFTER_ERROR).await;
-            }
-            None => break,
-        }
-    }
-    drop(incoming);
-    listener.stop();
-    let ended = async { while connections.join_next().await.is_some() {} };
-    if timeout(FINISH_WITHIN, ended).await.is_err() {
-        tracing::debug!(listener = listener.limits.name, "cut off calls that were still running at shutdown");
-    }
-}
-
-/// Returns true if an error concerns only the connection that was to be accepted.
-fn is_callers(error: &io::Error) -> bool {
-    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
-    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
 
 fn protocols(limits: &Limits) -> Builder<TokioExecutor> {

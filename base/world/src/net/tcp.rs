@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, FuturesUnordered};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
@@ -39,12 +39,18 @@ impl ResolvingNet {
     }
 }
 
-/// Returns the connections of a listener that is already bound.
+/// Returns the connections of a listener that is already bound. The listener moves to the runtime that first
+/// polls them, so that a new connection wakes no other runtime.
 pub fn incoming(listener: TcpListener) -> Incoming {
-    Box::pin(futures_util::stream::unfold(listener, |listener| async move {
-        let accepted = listener.accept().await.map(|(stream, peer)| Connection::tcp(stream, Some(peer)));
-        Some((accepted, listener))
-    }))
+    let connections = async move {
+        let moved = listener.into_std().and_then(TcpListener::from_std);
+        let listener = moved.expect("a poller takes the socket that another has just released");
+        stream::poll_fn(move |context| {
+            let accepted = listener.poll_accept(context);
+            accepted.map_ok(|(stream, peer)| Connection::tcp(stream, Some(peer))).map(Some)
+        })
+    };
+    Box::pin(stream::once(connections).flatten())
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {

@@ -1,8 +1,8 @@
 //! Threads that serve only users, one for each processor (docs/design/edge.md).
 //!
 //! ```text
-//!   home runtime      accepts ──┐          Raft, queue, claims, operators <── at_home: opens, lists, disks
-//!   handshakes                 TLS                                               │
+//!   home runtime                           Raft, queue, claims, operators <── at_home: opens, lists, disks
+//!   handshakes    accept, TLS ──┐                                                │
 //!   users' threads              └── a connection's task, for life ───────────────┘
 //! ```
 //! Under load, requests queue only on these threads. The work that an open waits for, and Raft's heartbeats,
@@ -46,8 +46,8 @@ thread_local! {
 pub struct UserThreads {
     threads: Vec<Thread>,
     turn: AtomicUsize,
-    /// Runtime for TLS handshakes. A handshake takes as long as dozens of calls, so on the same threads an
-    /// arriving crowd would delay the connected users. It is `None` only during drop.
+    /// Runtime for accepting and for TLS handshakes. A handshake takes as long as dozens of calls, so on the same
+    /// threads an arriving crowd would delay the connected users. It is `None` only during drop.
     handshakes: Option<Runtime>,
     _alive: watch::Sender<()>,
 }
@@ -153,12 +153,22 @@ pub(super) fn expedite<T>(write: impl FnOnce() -> T) -> T {
 /// elsewhere it runs in place. Dropping the future cancels the work in both cases.
 pub async fn at_home<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let Some(home) = HOME.with(|home| home.get().cloned()) else { return work.await };
+    run_on(&home, work).await
+}
+
+/// Starts work as a task of `runtime`, and passes on its result or its panic. Dropping the future cancels it.
+pub(super) fn run_on<W>(runtime: &Handle, work: W) -> impl Future<Output = W::Output> + use<W>
+where
+    W: Future<Output: Send + 'static> + Send + 'static,
+{
     let mut task = JoinSet::new();
-    task.spawn_on(work, &home);
-    match task.join_next().await.expect("one was spawned").map_err(|ended| ended.try_into_panic()) {
-        Ok(done) => done,
-        Err(Ok(panic)) => resume_unwind(panic),
-        // The process ends.
-        Err(Err(_)) => std::future::pending().await,
+    task.spawn_on(work, runtime);
+    async move {
+        match task.join_next().await.expect("one was spawned").map_err(|ended| ended.try_into_panic()) {
+            Ok(done) => done,
+            Err(Ok(panic)) => resume_unwind(panic),
+            // The process ends.
+            Err(Err(_)) => std::future::pending().await,
+        }
     }
 }

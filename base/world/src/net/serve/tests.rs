@@ -1,20 +1,22 @@
 //! Callers who hold connections, against a listener with short timeouts. The tests use real sockets, or
 //! memory and a paused clock where they judge how long something takes.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::net::accept::PAUSE_AFTER_ERROR;
 use crate::net::{FastPath, RefusalCounters, Source, Taken, incoming};
 
 mod late_calls;

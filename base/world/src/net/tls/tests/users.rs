@@ -1,5 +1,7 @@
 //! Phones, browsers and clients of gRPC at a port for users: versions of TLS and HTTP, and the end of a connection.
 
+mod storms;
+
 use std::pin::Pin;
 use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll, ready};
