@@ -136,10 +136,11 @@ struct Acceptors {
 }
 
 impl Acceptors {
-    fn new(mut config: ServerConfig) -> Acceptors {
-        // The ticket resumes nothing. It tells a member that its certificate was accepted.
+    fn new(mut config: ServerConfig, names_member: bool) -> Acceptors {
+        // The ticket resumes nothing. It tells a member that its certificate was accepted. Members wait for it
+        // only if the server's certificate names a member, so other servers save the packet.
         config.session_storage = Arc::new(NoSessions);
-        config.send_tls13_tickets = 1;
+        config.send_tls13_tickets = usize::from(names_member);
         let offering = |protocols: [&[u8]; 2]| {
             let mut config = config.clone();
             config.alpn_protocols = protocols.map(<[u8]>::to_vec).into();
@@ -411,7 +412,9 @@ impl Files {
             let builder = builder.with_protocol_versions(versions).expect(known);
             let config = builder.with_client_cert_verifier(callers);
             let config = config.with_single_cert(chain(content(certificate)?)?, private_key(key)?);
-            config.map(Acceptors::new).map_err(|error| wrong(&certificate.path, &error))
+            let config = config.map_err(|error| wrong(&certificate.path, &error))?;
+            let names_member = facts(certificate)?[0].subject(cluster).is_some();
+            io::Result::Ok(Acceptors::new(config, names_member))
         };
         let members = server(&[&TLS13], verifier, (own, own_key))?;
         let users =

@@ -39,8 +39,13 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
+        Site::with_files(|_, _| {})
+    }
+
+    fn with_files(add: impl FnOnce(&Authority, &TempDir)) -> Site {
         let authority = Authority::new("ours");
         let dir = tempfile::tempdir().expect("tempdir");
+        add(&authority, &dir);
         authority.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(chain(authority.pem.as_bytes()).expect("PEM"));
@@ -89,6 +94,17 @@ async fn users_may_speak_tls_1_2() {
     let mut stream = site.greet(dial(site.edge()).await, &TLS12, &[]).await.expect("a handshake");
     assert_eq!(stream.get_ref().1.protocol_version(), Some(ProtocolVersion::TLSv1_2));
     ping(&mut stream).await;
+}
+
+#[tokio::test]
+async fn an_edge_sends_a_ticket_only_with_the_nodes_certificate() {
+    let public =
+        Site::with_files(|authority, dir| authority.issue(dir, "edge", "https://gala.example.org", 4_000));
+    for (site, tickets) in [(Site::new(), 1), (public, 0)] {
+        let mut stream = site.greet(dial(site.edge()).await, &TLS13, &[]).await.expect("a handshake");
+        ping(&mut stream).await;
+        assert_eq!(stream.get_ref().1.tls13_tickets_received(), tickets);
+    }
 }
 
 #[tokio::test]
