@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 use tests::event::{ORDER, build};
@@ -75,6 +76,18 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     eventually("the others have leaders", || (cluster.run("queue stats").code == 0).then_some(()));
     check(&complaints(&cluster, "", 10), &forgotten);
     cluster.run("doctor").says(10, &["not ready for an event: nodes"]);
+}
+
+#[test]
+fn the_doctor_warns_of_an_rsa_certificate_at_the_edge() {
+    let cluster = DevCluster::up();
+    let request = "req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=edge -keyout edge.key -out edge.crt";
+    let folder = Path::new(cluster.dir()).join("tls");
+    tests::run(Command::new("openssl").args(request.split(' ')).current_dir(folder)).expect(0);
+    let warning = "warn certificates: a1: its certificate for users has an RSA key";
+    eventually("a1 has loaded the certificate", || {
+        complaints(&cluster, "", 0).into_iter().find(|line| line.starts_with(warning))
+    });
 }
 
 #[test]

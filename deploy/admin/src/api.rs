@@ -134,6 +134,9 @@ pub struct TlsReport {
     /// True if the certificate files on its disk differ from those in use.
     #[serde(default)]
     pub is_behind: bool,
+    /// True if its certificate for users has an RSA key.
+    #[serde(default)]
+    pub edge_is_rsa: bool,
 }
 
 /// Measurements of a node's machine, for `hongbao doctor`.

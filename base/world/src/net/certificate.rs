@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::extensions::GeneralName;
+use x509_parser::oid_registry::OID_PKCS1_RSAENCRYPTION;
 use x509_parser::parse_x509_certificate;
 
 use super::identity::Fingerprint;
@@ -24,6 +25,8 @@ pub struct Certificate {
     /// Digest by which the certificate is revoked. It covers only the signed part, because that part can have
     /// more than one valid signature.
     pub fingerprint: Fingerprint,
+    /// True if the holder's key is RSA, whatever key has signed the certificate.
+    pub is_rsa: bool,
 }
 
 impl Certificate {
@@ -46,6 +49,7 @@ impl Certificate {
             names: names.filter_map(uri).collect(),
             expires: UnixMs(expires_s.saturating_mul(1_000)),
             fingerprint: *blake3::hash(parsed.tbs_certificate.as_ref()).as_bytes(),
+            is_rsa: parsed.public_key().algorithm.algorithm == OID_PKCS1_RSAENCRYPTION,
         })
     }
 

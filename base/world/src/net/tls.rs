@@ -187,6 +187,7 @@ struct Keys {
     office: Acceptors,
     own: Certificate,
     expires: UnixMs,
+    edge_is_rsa: bool,
 }
 
 impl fmt::Debug for Tls {
@@ -233,6 +234,11 @@ impl Tls {
     /// Returns the earliest expiry among the certificates here that peers must trust.
     pub fn expires(&self) -> UnixMs {
         self.keys().expires
+    }
+
+    /// Returns true if users' ports present a certificate with an RSA key.
+    pub fn edge_is_rsa(&self) -> bool {
+        self.keys().edge_is_rsa
     }
 
     /// Checks the files, and returns true if they differ from those in use.
@@ -428,7 +434,8 @@ impl Files {
         client.resumption = Resumption::disabled();
         let own = shown[0].clone();
         let expires = expires.expect("there is a certificate");
-        Ok(Keys { client: Arc::new(client), members, users, office, own, expires })
+        let edge_is_rsa = facts(for_users)?[0].is_rsa;
+        Ok(Keys { client: Arc::new(client), members, users, office, own, expires, edge_is_rsa })
     }
 }
 

@@ -212,7 +212,7 @@ async fn examine(
     check_zones(&mut checks, &zones, majority, &reports);
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
-        check_reports(&mut checks, &reports, own, now);
+        check_reports(&mut checks, cluster, &reports, own, now);
         let program_of = |report: &NodeReport| report.program.as_ref().map(Program::corrected);
         let programs: Vec<_> = reports.iter().map(|(node, report)| (*node, program_of(report))).collect();
         check_programs(&mut checks, &programs, &node::health::program::current());
@@ -249,13 +249,20 @@ fn check_zones(
 }
 
 /// Checks the nodes' own reports, and the expiry of the caller's `own` certificate.
-fn check_reports(checks: &mut Checks, reports: &[(NodeId, NodeReport)], own: Option<UnixMs>, now: UnixMs) {
+fn check_reports(
+    checks: &mut Checks,
+    cluster: &Cluster,
+    reports: &[(NodeId, NodeReport)],
+    own: Option<UnixMs>,
+    now: UnixMs,
+) {
     checks.add(
         "clocks",
         "the nodes' clocks agree",
         of_nodes(reports, |it| timekeeper::warning(it.wall_ahead_ms).map(warning)),
     );
     let mut found = of_nodes(reports, |it| certificate_warning(it.tls, now).map(warning));
+    found.extend(of_nodes(reports, |it| slow_handshakes(cluster, it)));
     let left = own.map(|end| end.since(now)).filter(|left| *left < SOON);
     let days = left.map(|left| left.as_secs() / 86_400);
     found.extend(days.map(|days| {
@@ -265,6 +272,14 @@ fn check_reports(checks: &mut Checks, reports: &[(NodeId, NodeReport)], own: Opt
     if reports.iter().any(|(_, report)| report.payer.is_some()) {
         checks.add("payers", "no payer is halted", of_nodes(reports, |it| payer_warning(it).map(warning)));
     }
+}
+
+/// Warns of an RSA key on a node that users call. Its signature costs more than the rest of a new connection.
+fn slow_handshakes(cluster: &Cluster, report: &NodeReport) -> Option<Finding> {
+    let has_users = cluster.node(report.node).is_ok_and(Node::has_users);
+    let what = "its certificate for users has an RSA key, which makes handshakes several times slower: \
+                give it an edge.crt and edge.key with ECDSA P-256";
+    (has_users && report.tls?.edge_is_rsa).then(|| warning(what.to_owned()))
 }
 
 /// Compares each node's program with the one that runs this command, and so with the other nodes'.

@@ -391,6 +391,7 @@ mod tests {
                 expires_ms: UnixMs(days * 86_400_000),
                 takes_plain,
                 is_behind: false,
+                edge_is_rsa: false,
             });
             let warning = certificate_warning(tls, UnixMs(86_400_000));
             assert_eq!(warning.is_some(), expected.is_some(), "{warning:?}");

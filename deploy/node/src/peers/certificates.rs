@@ -40,5 +40,6 @@ pub(crate) fn report(tls: &Tls) -> TlsReport {
         expires_ms: tls.expires(),
         takes_plain: tls.takes_plain(),
         is_behind: tls.is_behind(),
+        edge_is_rsa: tls.edge_is_rsa(),
     }
 }

@@ -107,6 +107,19 @@ async fn an_edge_sends_a_ticket_only_with_the_nodes_certificate() {
     }
 }
 
+#[test]
+fn an_rsa_key_is_reported_only_if_users_get_it() {
+    let key = KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).expect("a key");
+    let certificate = CertificateParams::default().self_signed(&key).expect("a certificate");
+    for (name, is_reported) in [("edge", true), ("office", false)] {
+        let site = Site::with_files(|_, dir| {
+            write(dir, &format!("{name}.crt"), &certificate.pem());
+            write(dir, &format!("{name}.key"), &key.serialize_pem());
+        });
+        assert_eq!(site.tls.edge_is_rsa(), is_reported, "{name}");
+    }
+}
+
 #[tokio::test]
 async fn members_may_not_speak_tls_1_2() {
     let site = Site::new();
