@@ -36,6 +36,8 @@ mod proxies;
 mod serve;
 mod source;
 mod tcp;
+#[cfg(test)]
+mod testing;
 mod threads;
 mod tls;
 mod tls_net;

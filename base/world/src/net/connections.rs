@@ -122,6 +122,10 @@ impl Activity {
         }
     }
 
+    pub fn calls(&self) -> u32 {
+        self.calls.load(Ordering::Acquire)
+    }
+
     pub fn call_began(&self) {
         self.calls.fetch_add(1, Ordering::AcqRel);
     }

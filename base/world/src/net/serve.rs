@@ -5,9 +5,10 @@
 //! connections are closed.
 
 use std::convert::Infallible;
-use std::future::ready;
+use std::future::{poll_fn, ready};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use tower::ServiceExt;
 use super::accept::{FINISH_WITHIN, accept};
 use super::authority::AuthorityFilter;
 use super::body::{Answer, TimedBody, call_deadline, exceeded};
-use super::connections::Limits;
+use super::connections::{Activity, Limits};
 use super::fast_path;
 use super::frames::PREFACE;
 use super::listener::{Call, ConnectionPermit, Listener, ReadObserver, Watch};
@@ -46,6 +47,8 @@ mod tests;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// Bytes that are buffered of an HTTP/1.1 connection, a request's head among them.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// Calls in progress from which an answer waits for those that are ready. A single one is usually a stream.
+const SHARE_WRITES_FROM: u32 = 2;
 
 /// A type-erased service, so that a node does not compile HTTP once for each port.
 type Handler = dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
@@ -176,7 +179,7 @@ async fn finish<C: GracefulConnection<Error: std::fmt::Display>>(
 ) -> bool {
     let finishes = tokio::select! {
         biased;
-        ended = &mut serving => {
+        ended = share_writes(serving.as_mut(), &permit.watch.activity) => {
             // A client that goes away in the middle is nobody's fault.
             return ended.inspect_err(|error| tracing::debug!(%error, "a connection ended with an error")).is_ok();
         }
@@ -188,6 +191,26 @@ async fn finish<C: GracefulConnection<Error: std::fmt::Display>>(
         let _ = timeout(FINISH_WITHIN, serving).await;
     }
     false
+}
+
+/// Runs a connection so that answers which are ready together leave in one write.
+///
+/// A round of Raft completes many calls, each a task of its own. tokio's workers run the task that was woken last
+/// first, so the connection would run, and write, after each of them. It goes to the back of the run queue
+/// instead. It never waits for a call that is not ready.
+fn share_writes<C: Future>(mut serving: Pin<&mut C>, activity: &Activity) -> impl Future<Output = C::Output> {
+    let mut calls_before = None;
+    poll_fn(move |context| {
+        let calls = activity.calls();
+        let has_answer = calls_before.take().is_some_and(|before: u32| calls < before);
+        if has_answer && calls >= SHARE_WRITES_FROM {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let polled = serving.as_mut().poll(context);
+        calls_before = Some(activity.calls());
+        polled
+    })
 }
 
 fn answer(

@@ -20,6 +20,7 @@ use crate::net::accept::PAUSE_AFTER_ERROR;
 use crate::net::{FastPath, RefusalCounters, Source, Taken, incoming};
 
 mod late_calls;
+mod shared_writes;
 
 const LIMITS: Limits =
     Limits { request_timeout_ms: 200, idle_timeout_ms: 800, ..Limits::for_programs("test") };

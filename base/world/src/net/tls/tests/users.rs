@@ -2,16 +2,15 @@
 
 mod storms;
 
-use std::pin::Pin;
 use std::sync::atomic::AtomicUsize;
-use std::task::{Context, Poll, ready};
 
 use futures_util::{StreamExt, stream};
 use rustls::{AlertDescription, ProtocolVersion};
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
+use tokio::io::{AsyncRead, AsyncWrite, duplex};
 use tokio_rustls::client::TlsStream;
 
 use super::*;
+use crate::net::testing::Counted;
 use crate::net::{Caller, FastPath, Source, Taken, UserThreads};
 
 const HANG: Duration = Duration::from_secs(60);
@@ -191,43 +190,6 @@ async fn a_connection_that_is_closed_for_a_new_one_gets_a_close_notify() {
         TcpStream::connect(&address).await.expect("the server listens");
     }
     check_announced(stream).await;
-}
-
-/// A server's socket that counts the reads which brought bytes, and the writes.
-struct Counted {
-    pipe: DuplexStream,
-    transfers: Arc<AtomicUsize>,
-}
-
-impl AsyncRead for Counted {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        ready!(Pin::new(&mut self.pipe).poll_read(context, into))?;
-        self.transfers.fetch_add(1, Ordering::SeqCst);
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Counted {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.transfers.fetch_add(1, Ordering::SeqCst);
-        Pin::new(&mut self.pipe).poll_write(context, bytes)
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.pipe).poll_shutdown(context)
-    }
 }
 
 #[tokio::test]
