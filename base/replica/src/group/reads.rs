@@ -58,8 +58,23 @@ impl ReadGate {
         }
     }
 
+    /// Waits for the readers of the next round. Returns `None` once the gate is closed.
+    async fn next_readers(&self) -> Option<Vec<Reader>> {
+        loop {
+            self.arrived.notified().await;
+            // A round costs as much as many reads. Without this, the first of the requests that arrived together
+            // would get a round of its own, and the others would wait for it to end.
+            tokio::task::yield_now().await;
+            let readers = self.waiting.lock().as_mut().map(std::mem::take)?;
+            if !readers.is_empty() {
+                return Some(readers);
+            }
+        }
+    }
+
     pub(crate) fn close(&self) {
         *self.waiting.lock() = None;
+        self.arrived.notify_one();
     }
 }
 
@@ -67,13 +82,7 @@ impl Group {
     /// Runs rounds for the readers at a gate. With `anywhere`, a follower asks the leader to run them.
     pub(crate) async fn serve_readers(self: Arc<Self>, anywhere: bool) {
         let gate = if anywhere { &self.member_gate } else { &self.gate };
-        loop {
-            let readers = gate.waiting.lock().as_mut().map(std::mem::take);
-            let Some(readers) = readers else { return };
-            if readers.is_empty() {
-                gate.arrived.notified().await;
-                continue;
-            }
+        while let Some(readers) = gate.next_readers().await {
             let outcome = self.make_round(anywhere).await;
             {
                 let mut counts = self.counts.lock();
@@ -152,5 +161,24 @@ fn read_error(error: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>) -
             ReadError::Unavailable(error.to_string())
         }
         RaftError::Fatal(fatal) => ReadError::Unavailable(format!("the replica stopped: {fatal}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn readers_that_arrive_together_share_the_first_round() {
+        const READERS: usize = 8;
+        let first_round = tokio::spawn(async {
+            let gate = Arc::new(ReadGate::new());
+            for _ in 0..READERS {
+                let gate = Arc::clone(&gate);
+                tokio::spawn(async move { gate.pass(Duration::MAX).await });
+            }
+            gate.next_readers().await.map(|readers| readers.len())
+        });
+        assert_eq!(first_round.await.expect("no panic"), Some(READERS));
     }
 }
