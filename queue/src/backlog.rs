@@ -69,6 +69,11 @@ impl Backlog {
         self.live.values().next()
     }
 
+    /// Returns the numbers of the live messages from `from` on, in order.
+    pub(crate) fn numbers_from(&self, from: u64) -> impl Iterator<Item = u64> + '_ {
+        self.live.range(from..).map(|(seq, _)| *seq)
+    }
+
     /// Counts the live messages whose keys begin with `prefix`.
     pub(crate) fn count_keys(&self, prefix: &Bytes) -> u64 {
         let from = (prefix.clone(), 0);

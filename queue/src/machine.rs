@@ -13,6 +13,9 @@
 //! unless the leadership that granted the lease also proposed the entry. So a deposed leader cannot settle a
 //! message that its successor has leased to another consumer.
 //!
+//! From the command `BeginBatches` on, messages are stored in `batches` and their `acks` in ranges. No answer
+//! depends on that.
+//!
 //! Invariants: `live + dead + acked = accepted`. Until a route is forgotten (`forget`), it accepts each dedup
 //! id once, and no more messages than their caps allow. A duplicate is not counted again.
 //! All durable data is in the key space (`table`), and the cache equals what `restore` would build from it.
@@ -25,9 +28,13 @@ use replica::engine::{EngineError, View, scan};
 use replica::machine::{At, Machine, Txn};
 use world::mutant::{Mutant, armed};
 
+use self::acks::RangeWriter;
+use self::batches::Batches;
+pub(crate) use self::batches::LiveReader;
+use self::page::Page;
 use crate::api::NewMessage;
 use crate::backlog::{Backlog, Header};
-use crate::limits::{BATCH_BYTES_MAX, BATCH_LEN_MAX, PURGE_LEN_MAX, check_message, cut_reason};
+use crate::limits::{PURGE_LEN_MAX, check_message, cut_reason};
 use crate::partitioner::partition_of;
 use crate::receipt::{LeadershipEpoch, LeaseId, Receipt};
 use crate::table;
@@ -39,14 +46,24 @@ use crate::wire::pb::{
     RedriveRequest, Reply, Return, Route, Settled, Tally,
 };
 
+mod acks;
+mod batches;
 mod forget;
 pub mod import;
+mod page;
 mod route;
+
+/// The encoded command `BeginBatches`. It has no fields, so its level is told without decoding any command.
+pub(crate) const BEGIN_BATCHES: &[u8] = b"\x01\x3a\x00";
+const BATCHES_LEVEL: u32 = 1;
+
+const _: () = assert!(BATCHES_LEVEL <= replica::codec::LEVEL);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueMachine {
     tally: Tally,
     backlog: Backlog,
+    batches: Batches,
 }
 
 impl Machine for QueueMachine {
@@ -60,6 +77,10 @@ impl Machine for QueueMachine {
     fn decode(command: &Bytes) -> Result<Change, String> {
         let command: Command = load(command.clone()).map_err(|error| error.to_string())?;
         command.change.ok_or_else(|| "the kind of the command is not known".to_owned())
+    }
+
+    fn level(command: &Bytes) -> u32 {
+        if command[..] == *BEGIN_BATCHES { BATCHES_LEVEL } else { 0 }
     }
 
     fn takes_long(change: &Change) -> bool {
@@ -84,6 +105,11 @@ impl Machine for QueueMachine {
         }
         Ok(Reply { kind: Some(reply) }.encode_to_vec().into())
     }
+
+    fn end_entry(&mut self, txn: &mut Txn<'_>) -> Result<(), EngineError> {
+        self.batches.end_entry(txn);
+        Ok(())
+    }
 }
 
 impl QueueMachine {
@@ -106,7 +132,7 @@ impl QueueMachine {
 
     /// Returns the lease under which a message was acked.
     pub(crate) fn acked_under(view: &dyn View, seq: u64) -> Result<Option<LeaseId>, EngineError> {
-        view.get(&table::acked_key(seq))?.map(|lease| table::read("the lease of an ack", lease)).transpose()
+        acks::lease_of(view, seq)
     }
 
     /// Returns the outcome of a message that would change nothing, because its id is known or a cap is
@@ -116,54 +142,67 @@ impl QueueMachine {
         Ok(verdict(view, message)?.err())
     }
 
-    pub(crate) fn message(view: &dyn View, seq: u64) -> Result<Queued, EngineError> {
-        for key_of in [table::live_key, table::dead_key] {
-            let key = key_of(seq);
-            if let Some(found) = view.get(&key)? {
-                return table::read_message(&key, found);
-            }
-        }
-        Err(EngineError::Corrupt(format!("queued message {seq} is neither live nor dead")))
+    pub(crate) fn reader<'a>(&'a self, view: &'a dyn View) -> LiveReader<'a> {
+        self.batches.reader(view)
     }
 
     /// Returns a message that is live or dead; `None` once it is acked.
-    pub(crate) fn unsettled(view: &dyn View, seq: u64) -> Result<Option<Queued>, EngineError> {
-        match QueueMachine::acked_under(view, seq)? {
-            Some(_) => Ok(None),
-            None => QueueMachine::message(view, seq).map(Some),
+    pub(crate) fn unsettled(&self, view: &dyn View, seq: u64) -> Result<Option<Queued>, EngineError> {
+        if self.backlog.get(seq).is_some() {
+            return self.reader(view).read(seq).map(Some);
         }
+        let key = table::dead_key(seq);
+        view.get(&key)?.map(|letter| table::read_message(&key, letter)).transpose()
     }
 
-    /// Returns live messages, or dead letters, with `from <= seq < to`, in order: at most `most` of
-    /// them, and no more once they hold [`BATCH_BYTES_MAX`] bytes.
-    pub(crate) fn page(
+    /// Returns a [`Page`] of the live messages from number `from` on.
+    pub(crate) fn live_page(
+        &self,
         view: &dyn View,
-        dead: bool,
+        from: u64,
+        most: u32,
+    ) -> Result<Vec<Queued>, EngineError> {
+        let mut page = Page::new(most);
+        let mut reader = self.reader(view);
+        for seq in self.backlog.numbers_from(from) {
+            page.push(reader.read(seq)?);
+            if page.is_full() {
+                break;
+            }
+        }
+        Ok(page.messages)
+    }
+
+    /// Returns a [`Page`] of the dead letters with `from <= seq < to`.
+    pub(crate) fn dead_page(
+        view: &dyn View,
         from: u64,
         to: u64,
         most: u32,
     ) -> Result<Vec<Queued>, EngineError> {
-        let key_of = if dead { table::dead_key } else { table::live_key };
-        let most = usize::try_from(most).unwrap_or(usize::MAX).clamp(1, BATCH_LEN_MAX);
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        scan(view, &key_of(from), &key_of(to), |key, value| {
-            let message = table::read_message(key, Bytes::copy_from_slice(value))?;
-            bytes += message.bytes();
-            found.push(message);
-            Ok(found.len() < most && bytes < BATCH_BYTES_MAX as u64)
+        let mut page = Page::new(most);
+        scan(view, &table::dead_key(from), &table::dead_key(to), |key, value| {
+            page.push(table::read_message(key, Bytes::copy_from_slice(value))?);
+            Ok(!page.is_full())
         })?;
-        Ok(found)
+        Ok(page.messages)
     }
 
     fn load(view: &dyn View) -> Result<QueueMachine, EngineError> {
         let tally = table::read_tally(view)?;
         let mut backlog = Backlog::default();
+        let mut insert = |message: &Queued| {
+            if backlog.get(message.seq).is_some() {
+                return Err(EngineError::Corrupt(format!("queued message {} is stored twice", message.seq)));
+            }
+            backlog.insert(message.seq, Header::from(message));
+            Ok(())
+        };
         scan(view, &table::live_key(0), &table::dead_key(0), |key, value| {
-            let message = table::read_message(key, Bytes::copy_from_slice(value))?;
-            backlog.insert(message.seq, Header::from(&message));
+            insert(&table::read_message(key, Bytes::copy_from_slice(value))?)?;
             Ok(true)
         })?;
+        let batches = Batches::load(view, insert)?;
         let agrees = tally.live == backlog.len() && tally.live_bytes == backlog.bytes();
         if !agrees || !tally.conserves() {
             let count = backlog.len();
@@ -174,7 +213,7 @@ impl QueueMachine {
                  with {live_bytes} bytes ({accepted} accepted, {acked} acked, {dead} dead)"
             )));
         }
-        Ok(QueueMachine { tally, backlog })
+        Ok(QueueMachine { tally, backlog, batches })
     }
 
     fn run(&mut self, txn: &mut Txn<'_>, at: At, change: Change) -> Result<Kind, EngineError> {
@@ -185,7 +224,11 @@ impl QueueMachine {
             Change::Forget(request) => {
                 return forget::run(txn, &request, |view, seq| self.is_settled(view, seq));
             }
-            Change::Ack(acks) => acks.receipts.iter().map(|receipt| self.ack(txn, at, receipt)).collect(),
+            Change::BeginBatches(_) => {
+                self.tally.stores_batches = true;
+                Ok(Vec::new())
+            }
+            Change::Ack(acks) => self.ack_all(txn, at, &acks.receipts),
             Change::GiveBack(back) => {
                 back.returns.into_iter().map(|back| self.give_back(txn, at, back)).collect()
             }
@@ -242,12 +285,46 @@ impl QueueMachine {
         let enqueued_ms = at.now.0;
         let deliver_at_ms = at.now.0.saturating_add(delay_ms);
         let fresh = Queued { seq, key, dedup_id, body, enqueued_ms, deliver_at_ms, ..Queued::default() };
-        self.insert_live(txn, &fresh);
+        if self.tally.stores_batches {
+            self.count_live(&fresh);
+            self.batches.push(txn, &fresh);
+        } else {
+            self.insert_live(txn, &fresh);
+        }
     }
 
-    fn ack(&mut self, txn: &mut Txn<'_>, at: At, receipt: &Receipt) -> Result<bool, EngineError> {
+    fn ack_all(&mut self, txn: &mut Txn<'_>, at: At, receipts: &[Receipt]) -> Result<Vec<bool>, EngineError> {
+        let mut ranges = RangeWriter::default();
+        let done = receipts.iter().map(|receipt| self.ack(txn, at, receipt, &mut ranges)).collect();
+        ranges.flush(txn);
+        if armed(Mutant::RangeAckedPastFailure) {
+            self.ack_failures_between(txn, receipts);
+        }
+        done
+    }
+
+    /// Does what the mutant describes: takes the first and the last receipt for the ends of one range.
+    fn ack_failures_between(&mut self, txn: &mut Txn<'_>, receipts: &[Receipt]) {
+        let [first, .., last] = receipts else { return };
+        for seq in first.seq..last.seq {
+            if self.backlog.get(seq).is_some_and(|header| header.attempts > 0) {
+                self.remove_live(txn, seq);
+                self.tally.acked += 1;
+            }
+        }
+    }
+
+    fn ack(
+        &mut self,
+        txn: &mut Txn<'_>,
+        at: At,
+        receipt: &Receipt,
+        ranges: &mut RangeWriter,
+    ) -> Result<bool, EngineError> {
         let lease = receipt.lease_id();
         if !self.is_live(receipt) {
+            // This very command may have acked it.
+            ranges.flush(txn);
             return Ok(QueueMachine::acked_under(txn, receipt.seq)? == Some(lease));
         }
         if !lease.is_under(epoch_of(at)) && !armed(Mutant::LeaseNotFenced) {
@@ -255,7 +332,11 @@ impl QueueMachine {
         }
         self.remove_live(txn, receipt.seq);
         self.tally.acked += 1;
-        txn.put(table::acked_key(receipt.seq), store(&lease));
+        if self.tally.stores_batches {
+            ranges.push(txn, receipt.seq, lease);
+        } else {
+            txn.put(table::acked_key(receipt.seq), store(&lease));
+        }
         Ok(true)
     }
 
@@ -265,7 +346,7 @@ impl QueueMachine {
         if !self.is_live(&receipt) || !receipt.lease_id().is_under(epoch_of(at)) {
             return Ok(false);
         }
-        let message = Queued { attempts: back.attempts, ..QueueMachine::message(txn, receipt.seq)? };
+        let message = Queued { attempts: back.attempts, ..self.reader(txn).read(receipt.seq)? };
         self.remove_live(txn, message.seq);
         if back.dead {
             self.tally.dead += 1;
@@ -282,7 +363,7 @@ impl QueueMachine {
     }
 
     fn redrive(&mut self, txn: &mut Txn<'_>, at: At, request: &RedriveRequest) -> Result<Kind, EngineError> {
-        let letters = QueueMachine::page(txn, true, request.from, request.to, request.most)?;
+        let letters = QueueMachine::dead_page(txn, request.from, request.to, request.most)?;
         let count = u32::try_from(letters.len()).expect("a page is bounded");
         let next = letters.last().map(|letter| letter.seq + 1);
         for letter in letters {
@@ -324,14 +405,19 @@ impl QueueMachine {
         self.backlog.get(receipt.seq).is_some_and(|header| header.dedup_id == receipt.dedup_id)
     }
 
+    /// Makes a message live, in a record of its own.
     fn insert_live(&mut self, txn: &mut Txn<'_>, message: &Queued) {
+        self.count_live(message);
+        txn.put(table::live_key(message.seq), store(message));
+    }
+
+    fn count_live(&mut self, message: &Queued) {
         let seq = message.seq;
         let header = Header::from(message);
         assert!(seq <= self.tally.accepted, "message {seq} has a number that was not given yet");
         self.tally.live += 1;
         self.tally.live_bytes += header.bytes;
         self.backlog.insert(seq, header);
-        txn.put(table::live_key(seq), store(message));
     }
 
     fn remove_live(&mut self, txn: &mut Txn<'_>, seq: u64) {
@@ -340,7 +426,10 @@ impl QueueMachine {
         assert!(self.tally.live_bytes >= header.bytes, "fewer than none are live");
         self.tally.live -= 1;
         self.tally.live_bytes -= header.bytes;
-        txn.delete(table::live_key(seq));
+        let was_in_batch = self.batches.remove(seq);
+        if !was_in_batch {
+            txn.delete(table::live_key(seq));
+        }
     }
 }
 

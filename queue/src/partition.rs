@@ -32,13 +32,13 @@ use crate::api::{Delivery, QueueError, Stats};
 use crate::lease::{Granted, LeaseTable, Moment};
 pub use crate::limits::PartitionConfig;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_LEN_MAX, PAUSE_MS_MAX, WAIT_MS_MAX, check_lease, check_time};
-use crate::machine::QueueMachine;
+use crate::machine::{LiveReader, QueueMachine};
 use crate::receipt::{LeadershipEpoch, Receipt};
 use crate::wire::pb::command::Change;
 use crate::wire::pb::reply::Kind;
 use crate::wire::pb::{
-    Command, ForgetReply, ForgetRequest, Known, PauseRequest, PeekReply, PeekRequest, PurgeReply,
-    PurgeRequest, RedriveReply, RedriveRequest, Reply, Route, TraceReply, TraceRequest, Traced,
+    BeginBatches, Command, ForgetReply, ForgetRequest, Known, PauseRequest, PeekReply, PeekRequest,
+    PurgeReply, PurgeRequest, RedriveReply, RedriveRequest, Reply, Route, TraceReply, TraceRequest, Traced,
 };
 use crate::wire::{PartitionError, ms};
 
@@ -71,6 +71,7 @@ pub struct Partition {
     key: [u8; 32],
     leases: Mutex<Option<LeaseTable>>,
     leases_refused: AtomicU64,
+    enqueue_calls: AtomicU64,
     /// Repetitions that were answered without the log.
     repeated: AtomicU64,
 }
@@ -86,14 +87,34 @@ impl Partition {
     ) -> Partition {
         let leases = Mutex::new(None);
         let leases_refused = AtomicU64::new(0);
+        let enqueue_calls = AtomicU64::new(0);
         let repeated = AtomicU64::new(0);
-        Partition { number, count, log, clock, config, key, leases, leases_refused, repeated }
+        Partition { number, count, log, clock, config, key, leases, leases_refused, enqueue_calls, repeated }
     }
 
     /// Returns the number of lease requests that this member refused because too many messages were in
     /// flight.
     pub fn leases_refused(&self) -> u64 {
         self.leases_refused.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of batches that producers have handed to this member.
+    pub fn enqueue_calls(&self) -> u64 {
+        self.enqueue_calls.load(Ordering::Relaxed)
+    }
+
+    pub fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Returns true if this member leads, and the partition does not store batches yet.
+    pub fn can_begin_batches(&self) -> bool {
+        self.epoch().is_some() && !self.look(|machine, _| machine.tally().stores_batches)
+    }
+
+    /// Makes the partition store batches, for ever. Members of release 0.2.0 and earlier cannot follow it any more.
+    pub async fn begin_batches(&self) -> Result<(), PartitionError> {
+        self.propose(Change::BeginBatches(BeginBatches {})).await.map(drop)
     }
 
     /// Leases messages to the consumer of this name.
@@ -166,14 +187,21 @@ impl Partition {
                 self.leases_refused.fetch_add(1, Ordering::Relaxed);
                 PartitionError::TooManyLeases(full.to_string())
             })?;
-            let deliveries = granted.iter().map(|granted| self.deliver(view, granted, consumer)).collect();
+            let mut reader = machine.reader(view);
+            let deliveries =
+                granted.iter().map(|granted| self.deliver(&mut reader, granted, consumer)).collect();
             Ok((granted, deliveries))
         })
     }
 
-    fn deliver(&self, view: &dyn View, granted: &Granted, consumer: &str) -> Result<Delivery, EngineError> {
+    fn deliver(
+        &self,
+        reader: &mut LiveReader<'_>,
+        granted: &Granted,
+        consumer: &str,
+    ) -> Result<Delivery, EngineError> {
         let Granted { seq, lease, attempts, .. } = *granted;
-        let message = QueueMachine::message(view, seq)?;
+        let message = reader.read(seq)?;
         let dedup_id = message.dedup_id.clone();
         let receipt = Receipt { partition: self.number, seq, lease: Some(lease), dedup_id };
         Ok(Delivery { receipt: receipt.seal(&self.key, consumer), attempts, ..message })
@@ -182,14 +210,17 @@ impl Partition {
     /// Returns some messages, or dead letters, in order of acceptance. Leases nothing.
     pub(crate) async fn peek(&self, request: &PeekRequest) -> Result<PeekReply, PartitionError> {
         let PeekRequest { dead, from, most, .. } = *request;
-        let messages =
-            self.look_as_leader(|view| QueueMachine::page(view, dead, from, u64::MAX, most)).await?;
+        let page = |machine: &QueueMachine, view: &dyn View| match dead {
+            true => QueueMachine::dead_page(view, from, u64::MAX, most),
+            false => machine.live_page(view, from, most),
+        };
+        let messages = self.look_as_leader(page).await?;
         let next = messages.last().map(|last| last.seq + 1);
         Ok(PeekReply { messages, next })
     }
 
     pub(crate) async fn trace(&self, request: &TraceRequest) -> Result<TraceReply, PartitionError> {
-        self.look_as_leader(|view| traced(view, request)).await
+        self.look_as_leader(|machine, view| traced(machine, view, request)).await
     }
 
     /// Leases nothing for a while. Returns true if nothing was leased since an earlier call with this name.
@@ -228,11 +259,11 @@ impl Partition {
     /// Reads the key space, linearizable.
     async fn look_as_leader<R>(
         &self,
-        read: impl FnOnce(&dyn View) -> Result<R, EngineError> + Send,
+        read: impl FnOnce(&QueueMachine, &dyn View) -> Result<R, EngineError> + Send,
     ) -> Result<R, PartitionError> {
         self.leadership_epoch().await?;
         self.barrier().await?;
-        Ok(self.look(|_, view| read(view)).map_err(QueueError::from)?)
+        Ok(self.look(read).map_err(QueueError::from)?)
     }
 
     fn epoch(&self) -> Option<LeadershipEpoch> {
@@ -267,8 +298,12 @@ impl Partition {
     }
 
     async fn propose(&self, change: Change) -> Result<Kind, PartitionError> {
-        let command = store(&Command { change: Some(change) });
-        let reply = self.log.propose(command).await.map_err(|error| match error {
+        let command = Command { change: Some(change) };
+        let proposed = match &command.change {
+            Some(Change::Enqueue(request)) => self.log.propose_paced(store(&command), request.messages.len()),
+            _ => self.log.propose(store(&command)),
+        };
+        let reply = proposed.await.map_err(|error| match error {
             ProposeError::NotLeader { hint } => PartitionError::NotLeader { hint },
             ProposeError::Invalid(reason) => QueueError::Refused(reason).into(),
             ProposeError::Refused(reason) => QueueError::Unavailable(reason).into(),
@@ -325,7 +360,11 @@ impl From<EngineError> for QueueError {
     }
 }
 
-fn traced(view: &dyn View, request: &TraceRequest) -> Result<TraceReply, EngineError> {
+fn traced(
+    machine: &QueueMachine,
+    view: &dyn View,
+    request: &TraceRequest,
+) -> Result<TraceReply, EngineError> {
     let mut route = Route::read(view, &request.route)?;
     let counts = std::mem::take(&mut route.counts);
     let known = route.known_after(view, &request.route, &request.after)?;
@@ -338,7 +377,7 @@ fn traced(view: &dyn View, request: &TraceRequest) -> Result<TraceReply, EngineE
         }
         let mut body = None;
         let mut dead = None;
-        if let Some(message) = QueueMachine::unsettled(view, seq)? {
+        if let Some(message) = machine.unsettled(view, seq)? {
             bytes += message.body.len();
             dead = (message.dead_ms > 0).then_some(message.reason);
             body = Some(message.body);

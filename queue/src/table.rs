@@ -9,9 +9,16 @@
 //!   04 | length of the route u16 | route | dedup id
 //!                     Known         each later dedup id of the route
 //!   05 | seq u64      LeaseId       an acked message: the lease under which it was acked
+//!   06 | first u64    Batch         messages that one entry accepted
+//!   07 | first u64    Remainder     which of them the batch still holds; absent if all
+//!   08 | last u64     AckedRange    acked messages, and their leases
 //! ```
 //!
-//! A message is stored under 01, 02 or 05. Its dedup id stays under 03 or 04 until its route is forgotten.
+//! Format 3 adds the tables from 06 on. It keeps 01 for messages that have failed and 05 for purged ones, and
+//! reads whatever format 2 left there.
+//!
+//! A message is held by one record of 01, 02, 05, 06 or 08. Its dedup id stays under 03 or 04 until its route
+//! is forgotten.
 //!
 //! Invariant: table numbers are frozen. An unreadable record is reported as corrupt, never guessed at.
 
@@ -28,10 +35,15 @@ const DEAD: u8 = 2;
 const ROUTE: u8 = 3;
 const LATER: u8 = 4;
 const ACKED: u8 = 5;
+const BATCH: u8 = 6;
+const REMAINDER: u8 = 7;
+const ACKED_RANGE: u8 = 8;
 
 /// Format of the key space, stored as the first byte of the tally. Format 1 keeps dedup ids and counts under
 /// other keys, so a version that read the wrong format would accept every message again.
-pub const FORMAT: u8 = 2;
+pub const FORMAT: u8 = 3;
+/// Format until the partition stores batches. Releases 0.1.0 and 0.2.0 refuse any other.
+const FORMAT_WITHOUT_BATCHES: u8 = 2;
 
 impl Tally {
     pub(crate) fn conserves(&self) -> bool {
@@ -52,19 +64,23 @@ pub(crate) fn read<M: Message + Default>(what: &str, stored: Bytes) -> Result<M,
 }
 
 pub(crate) fn store_tally(tally: &Tally) -> Bytes {
-    [&[FORMAT], &tally.encode_to_vec()[..]].concat().into()
+    let format = if tally.stores_batches { FORMAT } else { FORMAT_WITHOUT_BATCHES };
+    [&[format], &tally.encode_to_vec()[..]].concat().into()
 }
 
 /// Reads the tally, and with it the format of all other records.
 pub(crate) fn read_tally(view: &dyn View) -> Result<Tally, EngineError> {
     let Some(stored) = view.get(&tally_key())? else { return Ok(Tally::default()) };
     match stored.split_first() {
-        Some((&FORMAT, tally)) => Tally::decode(tally)
+        Some((&(FORMAT | FORMAT_WITHOUT_BATCHES), tally)) => Tally::decode(tally)
             .map_err(|error| EngineError::Corrupt(format!("the tally of a queue: {error}"))),
         // Not `Corrupt`, which would tell the operator to replace a disk that is not damaged.
+        Some((&later, _)) if later > FORMAT => Err(EngineError::Failed(format!(
+            "the queue was written in format {later}, but this version reads up to format {FORMAT}. Upgrade this node"
+        ))),
         found => Err(EngineError::Failed(format!(
-            "the queue was written in format {}, but this version reads format {FORMAT}. Stop every node, \
-             and convert the cluster with `hongbao migrate`",
+            "the queue was written in format {}, but this version reads formats {FORMAT_WITHOUT_BATCHES} and \
+             {FORMAT}. Stop every node, and convert the cluster with `hongbao migrate`",
             found.map_or(0, |(format, _)| *format)
         ))),
     }
@@ -77,6 +93,12 @@ pub(crate) fn read_message(key: &[u8], stored: Bytes) -> Result<Queued, EngineEr
         return Ok(message);
     }
     Err(EngineError::Corrupt(format!("queued message {} is stored under the wrong key", message.seq)))
+}
+
+/// Reads the number in a key of `BATCH` or `REMAINDER`.
+pub(crate) fn read_number(key: &[u8]) -> Result<u64, EngineError> {
+    let number = key[1..].try_into().map(u64::from_be_bytes);
+    number.map_err(|_| EngineError::Corrupt(format!("the key of a batch has {} bytes", key.len())))
 }
 
 fn named(table: u8, name: &[u8]) -> Vec<u8> {
@@ -99,6 +121,18 @@ pub(crate) fn acked_key(seq: u64) -> Vec<u8> {
     named(ACKED, &seq.to_be_bytes())
 }
 
+pub(crate) fn batch_key(first: u64) -> Vec<u8> {
+    named(BATCH, &first.to_be_bytes())
+}
+
+pub(crate) fn remainder_key(first: u64) -> Vec<u8> {
+    named(REMAINDER, &first.to_be_bytes())
+}
+
+pub(crate) fn acked_range_key(last: u64) -> Vec<u8> {
+    named(ACKED_RANGE, &last.to_be_bytes())
+}
+
 pub(crate) fn route_key(route: &[u8]) -> Vec<u8> {
     named(ROUTE, route)
 }
@@ -111,7 +145,7 @@ pub(crate) fn later_key(route: &[u8], dedup_id: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    //! `machine/golden.txt` has the keys and the other values.
+    //! `machine/golden.txt` and `machine/tests/batches.txt` have the keys and the other values.
 
     use super::*;
     use replica::codec::store;
@@ -127,6 +161,7 @@ mod tests {
             duplicates: 6,
             as_of_ms: 7,
             partitions: 8,
+            stores_batches: false,
         };
         assert_eq!(
             store_tally(&tally),

@@ -14,7 +14,7 @@ use world::net::Source;
 
 use crate::api::{Delivery, Enqueued, NackCause, NewMessage, Queue, QueueError, Stats};
 use crate::limits::check_lease;
-use crate::machine::QueueMachine;
+use crate::machine::{BEGIN_BATCHES, QueueMachine};
 use crate::partition::{Partition, PartitionConfig};
 use crate::partitioner::partition_of;
 use crate::receipt::Receipt;
@@ -42,6 +42,9 @@ impl LocalQueue {
         assert!(partitions > 0, "a queue has at least one partition");
         let group = |_| Local::on_clock(QueueMachine::new(), Arc::clone(&clock));
         let groups: Vec<Arc<Local<QueueMachine>>> = (0..partitions).map(group).collect();
+        for group in &groups {
+            group.apply_from(group.node(), 1, &Bytes::from_static(BEGIN_BATCHES));
+        }
         let serve = |(number, group): (u32, &Arc<Local<QueueMachine>>)| {
             let group = Arc::clone(group);
             Arc::new(Partition::new((number, partitions), group, Arc::clone(&clock), config, KEY))

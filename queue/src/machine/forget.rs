@@ -1,6 +1,6 @@
 //! Forgets the routes that begin with a prefix: their counts, their dedup ids, and the acks of their messages.
 //!
-//! An ack is stored under its message's number, which only the route's records know. So routes are read and
+//! An ack is found by its message's number, which only the route's records know. So routes are read and
 //! deleted a page at a time, not as one range.
 //!
 //! Invariant: the id of a message that is live or dead stays known, and so does its route. The tally does not
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use replica::engine::{EngineError, View, scan};
 use replica::machine::{Txn, prefix_end};
 
+use super::acks;
 use crate::limits::{BATCH_LEN_MAX, ROUTE_LEN_MAX};
 use crate::table;
 use crate::wire::pb::reply::Kind;
@@ -43,14 +44,14 @@ pub(super) fn run(
         }
         for Known { seq, dedup_id } in &later {
             txn.delete(table::later_key(&name, dedup_id));
-            txn.delete(table::acked_key(*seq));
+            acks::forget(txn, *seq)?;
         }
         // The route's record goes last, because later ids are found only through it.
         if later.len() == BATCH_LEN_MAX {
             reply.next = Some(name);
             break;
         }
-        route.first.iter().for_each(|known| txn.delete(table::acked_key(known.seq)));
+        route.first.iter().try_for_each(|known| acks::forget(txn, known.seq))?;
         txn.delete(table::route_key(&name));
     }
     Ok(Kind::Forgot(reply))

@@ -9,7 +9,11 @@ use super::*;
 use crate::api::Cap;
 use crate::limits::{KEY_LEN_MAX, SCOPES_PER_ROUTE_MAX};
 use crate::wire::pb::PurgeRequest;
-use crate::wire::pb::{Acks, Returns};
+use crate::wire::pb::{Acks, BeginBatches, Returns};
+
+mod levels;
+
+const BEGIN: Change = Change::BeginBatches(BeginBatches {});
 
 fn node(number: u8) -> NodeId {
     NodeId::from_u16(u16::from(number)).expect("a node of the first zone")
@@ -99,6 +103,7 @@ impl Model {
             }
             Change::Redrive(request) => self.redrive(at, request),
             Change::Forget(_) => unreachable!("`forget` has its own tests"),
+            Change::BeginBatches(_) => Kind::Settled(Settled::default()),
             Change::Purge(request) => {
                 let mut seqs = request.seqs.clone();
                 seqs.retain(|seq| {
@@ -217,7 +222,7 @@ fn check_equal(model: &Model, machine: &QueueMachine, view: &MemoryView) {
     for (seq, Offered { message, place }) in (1u64..).zip(&model.messages) {
         let acked = if let Place::Acked { lease } = place { Some(*lease) } else { None };
         assert_eq!(QueueMachine::acked_under(view, seq), Ok(acked));
-        let kept = QueueMachine::unsettled(view, seq).expect("healthy").map(|kept| kept.body);
+        let kept = machine.unsettled(view, seq).expect("healthy").map(|kept| kept.body);
         assert_eq!(kept, acked.is_none().then(|| message.body.clone()));
     }
     ROUTES.iter().for_each(|route| check_route(model, view, route));
@@ -281,6 +286,7 @@ fn changes() -> impl Strategy<Value = Change> {
         4 => prop::collection::vec(receipts(), 1..4).prop_map(ack),
         4 => prop::collection::vec(returns(), 1..4).prop_map(|returns| Change::GiveBack(Returns { returns })),
         1 => redrive,
+        1 => Just(BEGIN),
         1 => prop::collection::vec(1u64..10, 0..6).prop_map(|seqs| Change::Purge(PurgeRequest { partition: 0, seqs })),
     ]
 }
@@ -299,7 +305,7 @@ fn aim(model: &Model, mut change: Change) -> Change {
         Change::GiveBack(returns) => {
             returns.returns.iter_mut().filter_map(|back| back.receipt.as_mut()).for_each(aimed);
         }
-        Change::Enqueue(_) | Change::Redrive(_) | Change::Purge(_) | Change::Forget(_) => {}
+        _ => {}
     }
     change
 }
@@ -460,7 +466,8 @@ fn a_key_space_of_an_earlier_format_is_refused_with_the_cure() {
     view.commit([(Bytes::from(table::tally_key()), Some(tally))].into());
     let refused =
         QueueMachine::new().restore(&view).expect_err("its dedup ids would be overlooked").to_string();
-    let expected = "storage failed: the queue was written in format 1, but this version reads format 2. Stop";
+    let expected =
+        "storage failed: the queue was written in format 1, but this version reads formats 2 and 3. Stop";
     assert!(refused.starts_with(expected), "{refused}");
 }
 

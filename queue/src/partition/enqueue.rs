@@ -35,6 +35,7 @@ use crate::wire::unavailable;
 
 impl Partition {
     pub(crate) async fn enqueue(&self, mut request: EnqueueRequest) -> Result<EnqueueReply, PartitionError> {
+        self.enqueue_calls.fetch_add(1, Ordering::Relaxed);
         check_batch(request.messages.len(), request.messages.iter().map(message_bytes).sum())?;
         // The machine keeps the first number that it is told, for ever.
         if request.partitions != self.count {
@@ -123,11 +124,11 @@ impl Partition {
     /// Adds to duplicates what their ids carried.
     fn add_bodies(&self, results: &mut [EnqueueResult]) {
         if results.iter().any(|result| matches!(result.outcome, Some(Outcome::Duplicate(_)))) {
-            self.look(|_, view| {
+            self.look(|machine, view| {
                 let mut left_bytes = BATCH_BYTES_MAX;
                 for result in results {
                     let Some(Outcome::Duplicate(duplicate)) = &mut result.outcome else { continue };
-                    match body(view, duplicate.seq, &mut left_bytes) {
+                    match body(machine, view, duplicate.seq, &mut left_bytes) {
                         Ok(body) => duplicate.body = body,
                         Err(error) => result.outcome = Some(failed(error)),
                     }
@@ -139,8 +140,13 @@ impl Partition {
 
 /// Returns what a message carried, until it is acked. Bodies of other sizes may have been enqueued under these
 /// ids before, so the answer is bounded here.
-fn body(view: &dyn View, seq: u64, left_bytes: &mut usize) -> Result<Option<Bytes>, QueueError> {
-    let Some(message) = QueueMachine::unsettled(view, seq)? else { return Ok(None) };
+fn body(
+    machine: &QueueMachine,
+    view: &dyn View,
+    seq: u64,
+    left_bytes: &mut usize,
+) -> Result<Option<Bytes>, QueueError> {
+    let Some(message) = machine.unsettled(view, seq)? else { return Ok(None) };
     if *left_bytes == 0 {
         return Err(unavailable("the answer would carry too many bodies"));
     }

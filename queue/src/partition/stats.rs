@@ -52,7 +52,7 @@ fn count_dead(view: &dyn View, prefix: &[u8]) -> Result<u64, EngineError> {
     let mut count = 0;
     let mut from = 0;
     loop {
-        let letters = QueueMachine::page(view, true, from, u64::MAX, u32::MAX)?;
+        let letters = QueueMachine::dead_page(view, from, u64::MAX, u32::MAX)?;
         let Some(last) = letters.last() else { return Ok(count) };
         from = last.seq + 1;
         count += letters.iter().filter(|letter| letter.key.starts_with(prefix)).count() as u64;
