@@ -50,6 +50,7 @@ mod acks;
 mod batches;
 mod forget;
 pub mod import;
+mod packed_route;
 mod page;
 mod route;
 
@@ -281,7 +282,7 @@ impl QueueMachine {
         let NewMessage { route, key, dedup_id, body, delay_ms, caps } = message;
         self.tally.accepted += 1;
         let seq = self.tally.accepted;
-        known.remember(txn, &route, Known { seq, dedup_id: dedup_id.clone() }, !caps.is_empty());
+        known.remember(txn, &self.tally, &route, Known { seq, dedup_id: dedup_id.clone() }, !caps.is_empty());
         let enqueued_ms = at.now.0;
         let deliver_at_ms = at.now.0.saturating_add(delay_ms);
         let fresh = Queued { seq, key, dedup_id, body, enqueued_ms, deliver_at_ms, ..Queued::default() };

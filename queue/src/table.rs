@@ -5,7 +5,7 @@
 //!   00                Tally         behind the format of the key space
 //!   01 | seq u64      Queued        a live message
 //!   02 | seq u64      Queued        a dead letter
-//!   03 | route        Route         counts for its caps, and its first dedup ids
+//!   03 | route        Route         counts for its caps, and its first dedup ids (`machine::packed_route`)
 //!   04 | length of the route u16 | route | dedup id
 //!                     Known         each later dedup id of the route
 //!   05 | seq u64      LeaseId       an acked message: the lease under which it was acked

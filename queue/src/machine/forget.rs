@@ -10,7 +10,7 @@ use bytes::Bytes;
 use replica::engine::{EngineError, View, scan};
 use replica::machine::{Txn, prefix_end};
 
-use super::acks;
+use super::{acks, packed_route};
 use crate::limits::{BATCH_LEN_MAX, ROUTE_LEN_MAX};
 use crate::table;
 use crate::wire::pb::reply::Kind;
@@ -63,7 +63,7 @@ fn routes(view: &dyn View, request: &ForgetRequest) -> Result<Vec<(Bytes, Route)
     let to = prefix_end(&table::route_key(&request.prefix));
     let mut found = Vec::new();
     scan(view, &from, &to, |key, stored| {
-        let route = table::read("the record of a route", Bytes::copy_from_slice(stored))?;
+        let route = packed_route::read(&key[1..], Bytes::copy_from_slice(stored))?;
         found.push((Bytes::copy_from_slice(&key[1..]), route));
         Ok(found.len() <= BATCH_LEN_MAX)
     })?;

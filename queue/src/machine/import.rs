@@ -55,7 +55,7 @@ pub fn import(
     tally.partitions = partitions;
     tally.accepted += 1;
     let seq = tally.accepted;
-    known.remember(txn, route, Known { seq, dedup_id: message.dedup_id.clone() }, !caps.is_empty());
+    known.remember(txn, &tally, route, Known { seq, dedup_id: message.dedup_id.clone() }, !caps.is_empty());
     let message = Queued { seq, ..message };
     match fate {
         Fate::Live => {

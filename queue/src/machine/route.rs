@@ -11,10 +11,11 @@ use replica::codec::store;
 use replica::engine::{EngineError, View, scan};
 use replica::machine::{Txn, prefix_end};
 
+use super::packed_route;
 use crate::api::Cap;
 use crate::limits::{BATCH_LEN_MAX, SCOPES_PER_ROUTE_MAX};
 use crate::table;
-use crate::wire::pb::{Count, Known, Route};
+use crate::wire::pb::{Count, Known, Route, Tally};
 
 /// Maximum dedup ids in a route's record; most users open fewer packets in an event. Each of these messages
 /// rewrites the whole record.
@@ -23,7 +24,7 @@ const FIRST_MAX: usize = 4;
 impl Route {
     pub(crate) fn read(view: &dyn View, route: &[u8]) -> Result<Route, EngineError> {
         let found = view.get(&table::route_key(route))?;
-        found.map_or(Ok(Route::default()), |stored| table::read("the record of a route", stored))
+        found.map_or(Ok(Route::default()), |stored| packed_route::read(route, stored))
     }
 
     /// Returns what is known of a dedup id. `route` names this route.
@@ -38,7 +39,7 @@ impl Route {
             return Ok(first.cloned());
         }
         let found = view.get(&table::later_key(route, dedup_id))?;
-        found.map(|stored| table::read("a dedup id", stored)).transpose()
+        found.map(|stored| read_later(dedup_id, stored)).transpose()
     }
 
     /// Returns what is known of the dedup ids after `after`, in their order, at most [`BATCH_LEN_MAX`].
@@ -66,8 +67,9 @@ impl Route {
         if self.first.len() == FIRST_MAX {
             // No key lies between another one and that one with a zero behind it.
             let next = [&table::later_key(route, after), &[0][..]].concat();
-            scan(view, &next, &prefix_end(&table::later_key(route, b"")), |_, stored| {
-                found.push(table::read("a dedup id", Bytes::copy_from_slice(stored))?);
+            let prefix = table::later_key(route, b"");
+            scan(view, &next, &prefix_end(&prefix), |key, stored| {
+                found.push(read_later(&key[prefix.len()..], Bytes::copy_from_slice(stored))?);
                 Ok(found.len() < BATCH_LEN_MAX)
             })?;
         }
@@ -90,16 +92,32 @@ impl Route {
         Ok(())
     }
 
-    /// Writes a dedup id that was not known, and the counts if they have changed.
-    pub(crate) fn remember(mut self, txn: &mut Txn<'_>, route: &[u8], known: Known, is_counted: bool) {
+    /// Writes a dedup id that was not known, and the counts if they have changed. The tally says in which format.
+    pub(crate) fn remember(
+        mut self,
+        txn: &mut Txn<'_>,
+        tally: &Tally,
+        route: &[u8],
+        known: Known,
+        is_counted: bool,
+    ) {
         let is_first = self.first.len() < FIRST_MAX;
         if is_first {
             self.first.push(known);
         } else {
-            txn.put(table::later_key(route, &known.dedup_id), store(&known));
+            let key = table::later_key(route, &known.dedup_id);
+            let dedup_id = if tally.stores_batches { Bytes::new() } else { known.dedup_id };
+            txn.put(key, store(&Known { seq: known.seq, dedup_id }));
         }
         if is_first || is_counted {
-            txn.put(table::route_key(route), store(&self));
+            let stored = if tally.stores_batches { packed_route::store(route, &self) } else { store(&self) };
+            txn.put(table::route_key(route), stored);
         }
     }
+}
+
+/// Reads the record of a later dedup id. Format 3 has the id only in the key.
+fn read_later(dedup_id: &[u8], stored: Bytes) -> Result<Known, EngineError> {
+    let known: Known = table::read("a dedup id", stored)?;
+    Ok(Known { seq: known.seq, dedup_id: Bytes::copy_from_slice(dedup_id) })
 }
