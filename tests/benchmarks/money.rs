@@ -1,15 +1,41 @@
 //! The benchmarks of reconcile, payouts and size fill a cluster of their own, and print their figures.
 
 use serde_json::Value;
-use tests::hongbao;
+use tests::{free_base_port, hongbao};
 
+/// Runs a benchmark whose cluster has three nodes.
 fn bench(line: &str) -> Value {
+    bench_on_any_ports(&format!("{line} --base-port {}", free_base_port()))
+}
+
+fn bench_on_any_ports(line: &str) -> Value {
     let words: Vec<&str> = ["bench"].into_iter().chain(line.split(' ')).chain(["-o", "json"]).collect();
     hongbao(&words).expect(0).json()
 }
 
 fn number(figures: &Value, field: &str) -> u64 {
     figures[field].as_u64().unwrap_or_else(|| panic!("no {field} in {figures}"))
+}
+
+#[test]
+fn a_benchmark_names_a_base_port_that_is_taken() {
+    let port = free_base_port();
+    let address = format!("127.0.0.1:{port}");
+    let _taken = std::net::TcpListener::bind(&address).expect("the port is free");
+    for name in
+        ["kv", "batch", "queue", "capacity", "link", "shake", "win", "reconcile", "payout", "stored", "scale"]
+    {
+        hongbao(&["bench", name, "--base-port", &port.to_string()]).says(4, &[&address, "--base-port"]);
+    }
+}
+
+#[test]
+#[ignore = "long: a cluster for each benchmark"]
+fn with_a_base_port_benchmarks_need_no_running_cluster() {
+    assert_eq!(number(&bench("win --users 50"), "ops"), 50);
+    for line in ["kv --seconds 1", "queue --seconds 1", "shake --connections 4"] {
+        assert!(number(&bench(line), "ops") > 0, "{line}");
+    }
 }
 
 #[test]
@@ -55,7 +81,7 @@ fn the_benchmark_of_a_growing_store_goes_on_with_padded_stores() {
 #[test]
 #[ignore = "long: 42 nodes"]
 fn an_event_on_thirty_nodes_gives_out_its_packets_and_the_books_agree() {
-    let runs = bench("scale --rate 50");
+    let runs = bench_on_any_ports("scale --rate 50");
     let sizes =
         [0, 1, 2].map(|run| ["nodes", "storage_nodes_per_zone"].map(|field| number(&runs[run], field)));
     assert_eq!(sizes, [[3, 1], [9, 2], [30, 3]]);

@@ -1,4 +1,4 @@
-//! `hongbao bench` applies load in closed loops, and measures it at the client.
+//! `hongbao bench` applies load, and measures it at the client.
 //!
 //! - `kv` speaks etcd's own protocol and nothing else, so that the same program measures KvSvr and etcd.
 //! - `batch` writes many units in one request to a data group; they share one entry of the log.
@@ -22,6 +22,7 @@ mod child;
 mod churn;
 mod device;
 mod drain;
+mod event_cluster;
 mod failover;
 mod fill;
 mod kv;
@@ -41,7 +42,6 @@ mod times;
 mod users;
 mod win;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use access::records::{self, Versioned};
@@ -58,6 +58,7 @@ use shell::output::{Format, print};
 use world::text::grouped;
 
 use load::{LoadArgs, Measured, closed_loop, compare, run_id};
+use rehearsal::AnyCluster;
 
 const KEYS_PER_CLIENT: u64 = 100_000;
 
@@ -75,7 +76,7 @@ pub enum BenchCommand {
     Overload(overload::OverloadArgs),
     /// Hold long links to a node of a dev cluster, and shake over some of them
     Link(link::LinkArgs),
-    /// Measure winning shakes, using up the dev cluster's event that --use-up names
+    /// Measure winning shakes at a dev cluster's first node, using up its event
     Shake(shake::ShakeArgs),
     /// Fill a dev cluster's books: each user wins and opens one packet
     Win(win::WinArgs),
@@ -108,7 +109,7 @@ pub struct BatchArgs {
     #[command(flatten)]
     load: LoadArgs,
     #[command(flatten)]
-    target: Target,
+    target: AnyCluster,
     /// Operation to measure
     #[arg(long, value_enum, default_value_t = Op::Put)]
     op: Op,
@@ -122,7 +123,7 @@ pub struct QueueArgs {
     #[command(flatten)]
     load: LoadArgs,
     #[command(flatten)]
-    target: Target,
+    target: AnyCluster,
     /// Number of caps on each message
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=4))]
     caps: u32,
@@ -134,14 +135,18 @@ pub struct QueueArgs {
 /// Fails with exit code 6 when nothing answered, 7 when the cluster has an event.
 pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
     match command {
-        BenchCommand::Kv(args) => kv::run(args, format).await,
-        BenchCommand::Batch(args) => batch(args, format).await,
-        BenchCommand::Queue(args) => enqueue(args, format).await,
-        BenchCommand::Capacity(args) => capacity::run(args, format).await,
+        BenchCommand::Kv(args) => Box::pin(kv::run(args, format)).await,
+        BenchCommand::Batch(args) => {
+            args.target.host(async |connected| batch(connected, &args, format).await).await
+        }
+        BenchCommand::Queue(args) => {
+            args.target.host(async |connected| enqueue(connected, &args, format).await).await
+        }
+        BenchCommand::Capacity(args) => Box::pin(capacity::run(args, format)).await,
         BenchCommand::Overload(args) => overload::run(args, format).await,
-        BenchCommand::Link(args) => link::run(args, format).await,
-        BenchCommand::Shake(args) => shake::run(args, format).await,
-        BenchCommand::Win(args) => win::run(args, format).await,
+        BenchCommand::Link(args) => Box::pin(link::run(args, format)).await,
+        BenchCommand::Shake(args) => Box::pin(shake::run(args, format)).await,
+        BenchCommand::Win(args) => Box::pin(win::run(args, format)).await,
         BenchCommand::Reconcile(args) => Box::pin(reconcile::run(args, format)).await,
         BenchCommand::Payout(args) => Box::pin(payout::run(args, format)).await,
         BenchCommand::Scale(args) => Box::pin(scale::run(args, format)).await,
@@ -159,12 +164,6 @@ async fn connect(target: &Target) -> Result<Connected> {
     Ok(connected)
 }
 
-/// Rejects a dev cluster whose event is not the one that may be used up.
-async fn check_use_up(dir: &Path, use_up: Option<&str>) -> Result<()> {
-    let connected = Target { dir: Some(dir.to_owned()), cluster: None }.connect()?;
-    refuse_event(&connected, use_up, |event| format!("to give its packets away, add --use-up {event}")).await
-}
-
 /// Rejects a cluster that has an event in any state, because even an ended event has books.
 async fn refuse_event(connected: &Connected, but: Option<&str>, hint: impl Fn(&str) -> String) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
@@ -179,8 +178,7 @@ async fn refuse_event(connected: &Connected, but: Option<&str>, hint: impl Fn(&s
     })
 }
 
-async fn batch(args: BatchArgs, format: Format) -> Result<()> {
-    let connected = connect(&args.target).await?;
+async fn batch(connected: &Connected, args: &BatchArgs, format: Format) -> Result<()> {
     let kv: Arc<dyn Kv> = Arc::new(clients::kv(&connected.cluster, &connected.net, None));
     let run = if args.op == Op::Put { 0 } else { run_id()? };
     let value = Bytes::from(vec![b'x'; args.load.size as usize]);
@@ -227,11 +225,11 @@ async fn batch(args: BatchArgs, format: Format) -> Result<()> {
     requests.check()
 }
 
-async fn enqueue(args: QueueArgs, format: Format) -> Result<()> {
-    let cluster = connect(&args.target).await?.cluster;
+async fn enqueue(connected: &Connected, args: &QueueArgs, format: Format) -> Result<()> {
+    let cluster = &connected.cluster;
     // Only nodes enqueue. Those of a dev cluster have their certificates here.
     let net = cluster.net_of(&cluster.nodes[0].id.to_string())?;
-    let queue: Arc<dyn Queue> = Arc::new(clients::queue(&cluster, &net, None)?);
+    let queue: Arc<dyn Queue> = Arc::new(clients::queue(cluster, &net, None)?);
     let round = async |caps| enqueue_round(&queue, &args.load, caps).await;
     if let Some(rounds) = args.rounds {
         return compare(rounds, format, async || round(0).await, async || round(args.caps).await).await;
@@ -272,4 +270,18 @@ async fn enqueue_round(queue: &Arc<dyn Queue>, load: &LoadArgs, caps: u32) -> Re
         }
     });
     Ok(measured.await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_benchmark_takes_a_base_port() {
+        let bench = BenchCommand::augment_subcommands(clap::Command::new("bench"));
+        for name in bench.get_subcommands().map(clap::Command::get_name) {
+            let parsed = bench.clone().try_get_matches_from(["bench", name, "--base-port", "17000"]);
+            assert!(parsed.is_ok(), "{name}: {parsed:?}");
+        }
+    }
 }

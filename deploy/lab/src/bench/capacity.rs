@@ -53,6 +53,9 @@ pub struct CapacityArgs {
     /// Use this directory instead of a temporary one; choose a disk like the nodes'
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    #[arg(long)]
+    base_port: Option<u16>,
     /// Seconds to measure each operation
     #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
@@ -109,7 +112,7 @@ impl Figures {
 
 /// Fails with exit code 6 when nothing succeeded in time.
 pub async fn run(args: CapacityArgs, format: Format) -> Result<()> {
-    let setting = Setting { named: args.named, ..unlimited(args.insecure) };
+    let setting = Setting { named: args.named, base_port: args.base_port, ..unlimited(args.insecure) };
     print(format, &measure_in(setting, args.dir, args.seconds).await?, Figures::show)
 }
 

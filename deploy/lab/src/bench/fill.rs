@@ -29,8 +29,7 @@ use world::disk::RealDisk;
 use world::text::grouped;
 
 use super::stage::{SLOT, Setting, Stage};
-use super::users::Users;
-use super::win::win;
+use super::users::{Users, win};
 
 const BUDGET_HEAD: &str =
     "batch_id,sponsor_id,sponsor_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on";

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::config::{Cluster, Node, PERSON};
+use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use kvsvr::wire::etcdserverpb::kv_client::KvClient;
 use kvsvr::wire::etcdserverpb::{PutRequest, RangeRequest};
-use shell::options::Target;
 use shell::output::Format;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
-use world::net::{Net, TcpNet, TlsNet, connector};
+use world::net::{Net, TcpNet, Tls, TlsNet, connector};
 
-use super::connect;
 use super::load::{LoadArgs, Measured, Sides, closed_loop, with_server_time};
+use super::rehearsal::AnyCluster;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -48,9 +48,9 @@ pub struct KvArgs {
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     keys: u64,
     #[command(flatten)]
-    target: Target,
+    target: AnyCluster,
     /// Measure these etcd endpoints (`host:port`) instead of a hongbao cluster
-    #[arg(long, value_delimiter = ',', conflicts_with_all = ["dir", "cluster"])]
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["dir", "cluster", "base_port"])]
     endpoints: Vec<String>,
     #[command(flatten)]
     sides: Sides,
@@ -99,17 +99,22 @@ impl KvArgs {
 }
 
 pub async fn run(args: KvArgs, format: Format) -> Result<()> {
-    let mut endpoints = args.endpoints.clone();
-    let mut tls = None;
-    if endpoints.is_empty() {
-        let cluster = connect(&args.target).await?.cluster;
-        // The other side may speak no TLS.
-        tls = cluster.tls(PERSON, true)?;
-        endpoints = cluster.nodes.into_iter().map(|node| node.etcd).collect();
+    if !args.endpoints.is_empty() {
+        return run_at(&args.endpoints, None, &args, format).await;
     }
+    let work = async |connected: &Connected| {
+        // The other side may speak no TLS.
+        let tls = connected.cluster.tls(PERSON, true)?;
+        let endpoints: Vec<String> = connected.cluster.nodes.iter().map(|node| node.etcd.clone()).collect();
+        run_at(&endpoints, tls, &args, format).await
+    };
+    args.target.host(work).await
+}
+
+async fn run_at(endpoints: &[String], tls: Option<Arc<Tls>>, args: &KvArgs, format: Format) -> Result<()> {
     let net = &TlsNet::over(Arc::new(TcpNet), tls);
     args.sides
-        .measure(&endpoints, format, async |endpoints, pids| args.measure(net, endpoints, pids).await)
+        .measure(endpoints, format, async |endpoints, pids| args.measure(net, endpoints, pids).await)
         .await
 }
 

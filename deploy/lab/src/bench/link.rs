@@ -8,7 +8,7 @@
 use std::io;
 use std::mem::take;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use serde_json::json;
 use shell::login::Login;
-use shell::options::DIR_VARIABLE;
 use shell::output::{Format, print};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
@@ -30,9 +29,10 @@ use tokio::time::{sleep, timeout};
 use world::NodeId;
 use world::text::grouped;
 
-use super::check_use_up;
 use super::device::{Place, dial};
+use super::event_cluster::EventCluster;
 use super::load::{LoadArgs, Measured, closed_loop_on, crowd_thread, with_server_time};
+use super::stage::{SLOT, Setting, unlimited_event};
 use crate::dev::layout::DevDir;
 use crate::dev::process::resident_bytes;
 
@@ -43,12 +43,8 @@ const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
 pub struct LinkArgs {
-    /// Directory of a dev cluster
-    #[arg(long, env = DIR_VARIABLE, default_value = "hongbao-dev")]
-    dir: PathBuf,
-    /// Id of the cluster's event, to confirm that its packets may be used up
-    #[arg(long, value_name = "EVENT")]
-    use_up: Option<String>,
+    #[command(flatten)]
+    cluster: EventCluster,
     /// Node to measure
     #[arg(long, default_value = "a1")]
     node: NodeId,
@@ -64,10 +60,14 @@ pub struct LinkArgs {
 }
 
 pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
-    let dev = DevDir::load(&args.dir)?;
+    let setting = Setting { slot: SLOT + 2 * Duration::from_secs(args.seconds), ..Setting::BURST };
+    args.cluster.host(unlimited_event(), setting, async |dir| run_in(dir, &args, format).await).await
+}
+
+async fn run_in(dir: &Path, args: &LinkArgs, format: Format) -> Result<()> {
+    let dev = DevDir::load(dir)?;
     let pid = dev.running(args.node);
     let pid = pid.context(ErrorKind::Unavailable, format_args!("{} is not running", args.node))?;
-    check_use_up(&args.dir, args.use_up.as_deref()).await?;
     let cluster = dev.cluster()?;
     let address = cluster.node(args.node)?.link.clone();
     let missing = "the node has no port for long links: set its `link` address in cluster.toml";
@@ -77,7 +77,7 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     node::raise_descriptors();
     let before = resident_bytes(pid)?;
     let place = (address, cluster.tls(PERSON, false)?);
-    let mut links = open(&place, Login::of_dev(&args.dir)?, args.connections).await?;
+    let mut links = open(&place, Login::of_dev(dir)?, args.connections).await?;
     let bytes = resident_bytes(pid)?.saturating_sub(before) / u64::from(args.connections);
 
     let shaker = |link| Arc::new(Mutex::new(Shaker { link, last: Packet::default(), won: 0 }));

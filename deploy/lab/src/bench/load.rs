@@ -57,6 +57,11 @@ pub struct Sides {
 }
 
 impl Sides {
+    /// Returns the number of measurements on both sides together.
+    pub fn turns(&self) -> u32 {
+        if self.against.is_empty() { 1 } else { 2 * self.rounds }
+    }
+
     /// Runs `measure` on our addresses, or on both sides in alternation, and prints the result.
     pub async fn measure(
         &self,

@@ -22,11 +22,9 @@ use access_client::wire::{Shaken, WonPacket};
 use access_client::{CallError, Client, Session};
 use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
-use admin::http::HttpClient;
-use bytes::Bytes;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use http::Method;
+use judge::metrics;
 use parking_lot::Mutex;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Serialize;
@@ -73,6 +71,9 @@ pub struct OverloadArgs {
     /// Keep everything in this directory instead of a temporary one
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    #[arg(long)]
+    base_port: Option<u16>,
 }
 
 /// Figures of one phase. Errors are the calls that were refused, or not sent because of a node's level.
@@ -140,7 +141,8 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     let time = Duration::from_secs(args.seconds);
     eprintln!("hongbao: starting three zones; the load lasts {} s", (2 * ONSET + MEASURED + time).as_secs());
     move_to(&for_nodes)?;
-    let setting = Setting { slot: SLOT + time, quota_per_s: QUOTA_PER_S, ..Setting::BURST };
+    let setting =
+        Setting { slot: SLOT + time, quota_per_s: QUOTA_PER_S, base_port: args.base_port, ..Setting::BURST };
     let overload = on_stage(args.dir, setting, async |stage: Stage| {
         move_to(&for_crowd)?;
         let threads = UserThreads::start(CROWD_THREADS_MAX)
@@ -288,15 +290,7 @@ impl Bench {
 
     async fn metric(&self, name: &str) -> Result<f64> {
         let connected = &self.stage.connected;
-        let mut sum = 0.0;
-        for node in &connected.cluster.nodes {
-            let mut client = HttpClient::new(Arc::clone(&connected.net), &node.admin);
-            let page = client.send(Method::GET, "/metrics", Bytes::new(), ANSWER_WITHIN).await;
-            let page = page.context(ErrorKind::Unavailable, "reading the metrics")?;
-            let text = String::from_utf8_lossy(&page.body);
-            let figure = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok());
-            sum += figure.context(ErrorKind::Other, format_args!("{} has no metric {name}", node.id))?;
-        }
+        let [sum] = metrics::sums(&connected.net, &connected.cluster.nodes, [name]).await?;
         Ok(sum)
     }
 }

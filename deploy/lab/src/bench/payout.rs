@@ -32,8 +32,7 @@ use world::{Clock, UnixMs};
 use super::child::Child;
 use super::fill::{self, Winners};
 use super::stage::{Setting, Stage, on_stage_of};
-use super::users::Users;
-use super::win::{open, win};
+use super::users::{Users, open, win};
 use crate::dev::wallet::DevWallet;
 
 /// The user who is paid before the measurement. The measured users follow.
@@ -62,6 +61,9 @@ pub struct PayoutArgs {
     /// Use this directory instead of a temporary one, and keep it
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    #[arg(long)]
+    base_port: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -145,13 +147,13 @@ impl Delays {
 /// Fails with exit code 6 when payments stall, 8 when a user is paid twice.
 pub async fn run(args: PayoutArgs, format: Format) -> Result<()> {
     if let Some(bad) = args.bad {
-        return print(format, &compare(args.orders, bad).await?, Comparison::show);
+        return print(format, &compare(&args, bad).await?, Comparison::show);
     }
     let Some(rate) = args.rate else {
-        return print(format, &stage_backlog(args.orders, 0, args.dir).await?, Backlog::show);
+        return print(format, &stage_backlog(&args, args.orders, 0).await?, Backlog::show);
     };
     let users = rate * args.seconds;
-    let (event, setting) = announce(users);
+    let (event, setting) = announce(users, args.base_port);
     let setting = Setting { slot: setting.slot + Duration::from_secs(args.seconds), ..setting };
     let delays = on_stage_of(event, args.dir, setting, async |stage: Stage| {
         let follower = reconcile_run(&stage, "--follow")?;
@@ -164,24 +166,26 @@ pub async fn run(args: PayoutArgs, format: Format) -> Result<()> {
 }
 
 /// Says what is about to start, and returns the event and the setting for this many users.
-fn announce(users: u64) -> ([String; 2], Setting) {
+fn announce(users: u64, base_port: Option<u16>) -> ([String; 2], Setting) {
     eprintln!("hongbao: starting three zones and a wallet, and opening {} packets", grouped(users));
-    (fill::event(FIRST_USER + users), fill::setting(users))
+    (fill::event(FIRST_USER + users), Setting { base_port, ..fill::setting(users) })
 }
 
-async fn compare(orders: u64, bad: u64) -> Result<Comparison> {
+async fn compare(args: &PayoutArgs, bad: u64) -> Result<Comparison> {
+    let orders = args.orders;
     if bad >= orders {
         let message = format!("--bad {bad} leaves no healthy user: set it below --orders {orders}");
         return Err(OpError::new(ErrorKind::Invalid, message));
     }
-    let without = stage_backlog(orders - bad, 0, None).await?;
-    let with = stage_backlog(orders - bad, bad, None).await?;
+    let without = stage_backlog(args, orders - bad, 0).await?;
+    let with = stage_backlog(args, orders - bad, bad).await?;
     Ok(Comparison { bad_payees: bad, without, with, ratio: with.pay_ms as f64 / without.pay_ms as f64 })
 }
 
-async fn stage_backlog(healthy: u64, bad: u64, dir: Option<PathBuf>) -> Result<Backlog> {
-    let (event, setting) = announce(healthy + bad);
-    on_stage_of(event, dir, setting, async |stage: Stage| backlog(&stage, healthy, bad).await).await
+async fn stage_backlog(args: &PayoutArgs, healthy: u64, bad: u64) -> Result<Backlog> {
+    let (event, setting) = announce(healthy + bad, args.base_port);
+    on_stage_of(event, args.dir.clone(), setting, async |stage: Stage| backlog(&stage, healthy, bad).await)
+        .await
 }
 
 /// Releases a packet to each of `bad` users for whom the wallet fails, so that they head the backlog.

@@ -27,7 +27,7 @@ use world::text::grouped;
 
 use super::child::Child;
 use super::fill::{self, PACKETS_PER_USER_MAX, Winners};
-use super::stage::{Stage, on_stage_of};
+use super::stage::{Setting, Stage, on_stage_of};
 use crate::dev::process::peak_resident_bytes;
 
 #[derive(Clone, Debug, Args)]
@@ -38,6 +38,9 @@ pub struct ReconcileArgs {
     /// Use this directory instead of a temporary one, and keep it
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    #[arg(long)]
+    base_port: Option<u16>,
     /// Be the process that is measured: reconcile this cluster directory with this build directory
     #[arg(long, hide = true, num_args = 2)]
     measure: Vec<PathBuf>,
@@ -73,7 +76,8 @@ pub async fn run(args: ReconcileArgs, format: Format) -> Result<()> {
     }
     let rows = args.rows;
     eprintln!("hongbao: starting three zones, and opening {} packets", grouped(rows));
-    let figures = on_stage_of(fill::event(rows), args.dir, fill::setting(rows), async |stage: Stage| {
+    let setting = Setting { base_port: args.base_port, ..fill::setting(rows) };
+    let figures = on_stage_of(fill::event(rows), args.dir, setting, async |stage: Stage| {
         fill::fill(&stage, 0..rows, Winners::InOrder(PACKETS_PER_USER_MAX)).await?;
         eprintln!("hongbao: reconciling");
         let child = Child::start("bench reconcile", |command| {

@@ -1,4 +1,4 @@
-//! What `bench failover`, `drain` and `churn` share: a dev cluster without an event, and its leader.
+//! What the benchmarks of storage share: a cluster without an event, and its leader.
 //!
 //! Invariant: a cluster that a benchmark started ends with it. A cluster that the user named keeps running.
 
@@ -52,6 +52,28 @@ impl LocalCluster {
             work(&dir, &connect_to(&dir).await?).await
         };
         workspace.host(Box::pin(hosted)).await
+    }
+}
+
+// clap would take a doc comment for the command's.
+#[derive(Clone, Debug, Args)]
+pub(super) struct AnyCluster {
+    #[command(flatten)]
+    target: Target,
+    /// Measure a temporary cluster instead, on 30 ports from this one
+    #[arg(long, conflicts_with_all = ["dir", "cluster"])]
+    base_port: Option<u16>,
+}
+
+impl AnyCluster {
+    /// Runs `work` with a connection to the cluster.
+    pub async fn host(&self, work: impl AsyncFnOnce(&Connected) -> Result<()>) -> Result<()> {
+        if self.base_port.is_none() {
+            let connected = connect(&self.target).await?;
+            return Box::pin(work(&connected)).await;
+        }
+        let temporary = LocalCluster { dir: None, base_port: self.base_port };
+        Box::pin(temporary.host(async |_, connected| work(connected).await)).await
     }
 }
 

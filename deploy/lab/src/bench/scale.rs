@@ -38,8 +38,7 @@ use world::{NodeId, ZoneId};
 
 use super::fill;
 use super::stage::{Setting, Stage, on_shaped_stage};
-use super::users::Users;
-use super::win::open;
+use super::users::{Users, open};
 use crate::dev::layout::DevDir;
 use crate::dev::process::{peak_resident_bytes, processor_time};
 
@@ -69,6 +68,9 @@ pub struct ScaleArgs {
     /// Use this directory instead of a temporary one, and keep it
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    #[arg(long)]
+    base_port: Option<u16>,
 }
 
 /// The cost of the nodes that have the same roles.
@@ -107,7 +109,8 @@ pub async fn run(args: ScaleArgs, format: Format) -> Result<()> {
     for nodes in args.nodes.iter().copied() {
         eprintln!("hongbao: starting {nodes} nodes for a slot of {} s", args.seconds);
         let slot = Duration::from_secs(args.seconds);
-        let setting = Setting { slot, lead: LEAD, is_paced: true, ..Setting::BURST };
+        let setting =
+            Setting { slot, lead: LEAD, is_paced: true, base_port: args.base_port, ..Setting::BURST };
         let dir = args.dir.as_ref().map(|dir| dir.join(nodes.to_string()));
         let shaped = (nodes.into(), |base_port| shape(nodes / ZONES, base_port));
         let work = async |stage: Stage| measure(&stage, nodes, &args).await;

@@ -7,7 +7,7 @@
 //!
 //! Invariant: only answers that bring a packet count.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,6 @@ use access_client::{Client, Session};
 use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
-use shell::options::DIR_VARIABLE;
 use shell::output::Format;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -24,9 +23,10 @@ use world::Clock;
 use world::clock::SystemClock;
 use world::net::{Net, TcpNet, TlsNet};
 
-use super::check_use_up;
 use super::device::Device;
+use super::event_cluster::EventCluster;
 use super::load::{LoadArgs, Measured, Sides, closed_loop_on, crowd_thread, run_id, with_server_time};
+use super::stage::{SLOT, Setting, unlimited_event};
 use super::users::Users;
 use crate::dev::layout::DevDir;
 
@@ -37,12 +37,8 @@ const FIRST_SHAKES_MAX: u32 = 400;
 
 #[derive(Clone, Debug, Args)]
 pub struct ShakeArgs {
-    /// Directory of the dev cluster; its first node is asked
-    #[arg(long, env = DIR_VARIABLE)]
-    dir: PathBuf,
-    /// Id of the cluster's event, to confirm that its packets may be used up
-    #[arg(long, value_name = "EVENT")]
-    use_up: Option<String>,
+    #[command(flatten)]
+    cluster: EventCluster,
     /// Connections, each with a user of its own
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
@@ -88,15 +84,20 @@ async fn within<T>(seconds: u64, work: impl Future<Output = T>) -> Result<T> {
 
 /// Fails with exit code 3 when the directory holds no dev cluster, 6 when its event gives no packets, 7 when that is not named.
 pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
-    let dev = DevDir::load(&args.dir)?;
-    check_use_up(&args.dir, args.use_up.as_deref()).await?;
+    let measuring = args.sides.turns() * Duration::from_secs(args.seconds);
+    let setting = Setting { slot: SLOT + measuring, ..Setting::BURST };
+    args.cluster.host(unlimited_event(), setting, async |dir| run_in(dir, &args, format).await).await
+}
+
+async fn run_in(dir: &Path, args: &ShakeArgs, format: Format) -> Result<()> {
+    let dev = DevDir::load(dir)?;
     let cluster = dev.cluster()?;
     // The other side may speak no TLS.
     let net = &*TlsNet::over(Arc::new(TcpNet), cluster.tls(PERSON, true)?);
     let node = cluster.nodes.into_iter().next();
     let edge = node.context(ErrorKind::NotFound, "the cluster has no node")?.edge;
     let first = run_id()?;
-    let users = Users::of_dev(&args.dir, args.named).await?;
+    let users = Users::of_dev(dir, args.named).await?;
     let mut sessions = Vec::new();
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     for number in 0..u64::from(args.connections) {

@@ -22,8 +22,8 @@ use world::disk::RealDisk;
 use world::subject::NodeRole;
 
 use super::users::Users;
-use crate::demo::workspace::{Workspace, free_ports};
-use crate::dev::layout::DevDir;
+use crate::demo::workspace::{Workspace, choose_ports};
+use crate::dev::layout::{DevDir, NODES};
 use crate::dev::process::processor_time;
 use crate::dev::{self, party};
 
@@ -63,6 +63,8 @@ pub(super) struct Setting {
     pub lead: Duration,
     /// True if the packets are released during the slot, and the work begins before it.
     pub is_paced: bool,
+    /// First of the cluster's ports; `None` for any that are free.
+    pub base_port: Option<u16>,
 }
 
 impl Setting {
@@ -74,7 +76,13 @@ impl Setting {
         named: false,
         lead: Duration::from_secs(1),
         is_paced: false,
+        base_port: None,
     };
+}
+
+/// Returns the budget and the script of an event in which any user may win all packets.
+pub(super) fn unlimited_event() -> [String; 2] {
+    [BUDGET.to_owned(), SCRIPT.to_owned()]
 }
 
 /// Runs `work` during the slot, in `dir` or a temporary directory, and cleans up afterwards.
@@ -83,7 +91,7 @@ pub(super) async fn on_stage<T>(
     setting: Setting,
     work: impl AsyncFnOnce(Stage) -> Result<T>,
 ) -> Result<T> {
-    on_stage_of([BUDGET.to_owned(), SCRIPT.to_owned()], dir, setting, work).await
+    on_stage_of(unlimited_event(), dir, setting, work).await
 }
 
 /// Does the same with another event, which is given as the texts of its budget and script.
@@ -93,7 +101,8 @@ pub(super) async fn on_stage_of<T>(
     setting: Setting,
     work: impl AsyncFnOnce(Stage) -> Result<T>,
 ) -> Result<T> {
-    let workspace = Workspace::create(dir, None, [&budget, &script], None)?;
+    let base_port = choose_ports(NODES.len(), setting.base_port)?;
+    let workspace = Workspace::create(dir, None, [&budget, &script], Some(base_port))?;
     play_in(&workspace, setting, work).await
 }
 
@@ -105,7 +114,8 @@ pub(super) async fn on_shaped_stage<T>(
     setting: Setting,
     work: impl AsyncFnOnce(Stage) -> Result<T>,
 ) -> Result<T> {
-    let workspace = Workspace::create(dir, None, [&budget, &script], Some(free_ports(nodes)?))?;
+    let base_port = choose_ports(nodes, setting.base_port)?;
+    let workspace = Workspace::create(dir, None, [&budget, &script], Some(base_port))?;
     let purpose = Purpose::Dev { insecure: setting.insecure };
     ClusterDir::create(&workspace.cluster_dir(), "dev", shape(workspace.base_port)?, 1, None, purpose)?;
     play_in(&workspace, setting, work).await
@@ -125,7 +135,7 @@ async fn play_in<T>(
 
 impl Stage {
     async fn raise(workspace: &Workspace, setting: Setting) -> Result<Stage> {
-        let Setting { slot, quota_per_s, insecure, named, lead, is_paced } = setting;
+        let Setting { slot, quota_per_s, insecure, named, lead, is_paced, .. } = setting;
         let status = dev::up(&workspace.cluster_dir(), Some(workspace.base_port), insecure).await?;
         let dev = DevDir::load(&workspace.cluster_dir())?;
         let cluster = dev.cluster()?;

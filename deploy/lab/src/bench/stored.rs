@@ -53,6 +53,9 @@ pub struct StoredArgs {
     /// Use this directory instead of a temporary one, and keep it
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    #[arg(long)]
+    base_port: Option<u16>,
 }
 
 #[derive(Debug, Serialize)]
@@ -101,6 +104,7 @@ pub async fn run(args: StoredArgs, format: Format) -> Result<()> {
         Ok(steps)
     };
     let mut setting = fill::setting(all);
+    setting.base_port = args.base_port;
     setting.slot += Duration::from_secs(copies * packets / PADDED_PER_SECOND_MIN);
     let steps = on_shaped_stage(fill::event(all), args.dir.clone(), (NODES.len(), shape), setting, work);
     print(format, &steps.await?, |steps| show(steps))

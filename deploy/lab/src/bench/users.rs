@@ -1,14 +1,22 @@
 //! The users of a benchmark, with numbers as ids or with names like WeChat's openids.
 
 use std::path::Path;
+use std::time::Duration;
 
+use access_client::wire::Shaken;
+use access_client::{Client, Session};
 use admin::clients;
 use admin::error::{Context, ErrorKind, Result};
 use shell::login::Login;
 use shell::options::Target;
+use ticket::seal::Sealed;
 use ticket::user::{self, NameKey};
+use tokio::time::{Instant, sleep};
 
 const SESSION_HOURS: u64 = 1;
+/// Time that one user spends on winning, and again on opening, before the run fails.
+const PATIENCE: Duration = Duration::from_secs(30);
+const SHAKE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Issues session tokens for the users of a dev cluster.
 pub(super) struct Users {
@@ -37,4 +45,24 @@ impl Users {
         let user = name.user(Some(key)).expect("the key is given");
         self.login.token_of(user, SESSION_HOURS)
     }
+}
+
+/// Shakes until the user wins.
+pub(super) async fn win(client: &mut Client, session: &mut Session) -> Result<Sealed> {
+    let began = Instant::now();
+    loop {
+        let answer = match client.shake(session).await {
+            Ok(Shaken::Packet(won)) => return Ok(won.ticket),
+            Ok(other) => other.outcome().to_owned(),
+            Err(error) => error.to_string(),
+        };
+        ErrorKind::Unavailable.unless(began.elapsed() < PATIENCE, || {
+            format!("a user won no packet (last answer: {answer}); check `hongbao slot list`")
+        })?;
+        sleep(client.rest(session).max(SHAKE_AGAIN_AFTER)).await;
+    }
+}
+
+pub(super) async fn open(client: &mut Client, session: &mut Session, ticket: &Sealed) -> Result<()> {
+    client.open(session, ticket, PATIENCE).await.map(drop).context(ErrorKind::Unavailable, "opening a packet")
 }

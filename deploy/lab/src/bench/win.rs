@@ -4,40 +4,30 @@
 //!
 //! Invariant: a user counts only after a node has acknowledged the open.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access_client::wire::Shaken;
 use access_client::{Client, Session};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{OpError, Result};
 use clap::Args;
 use parking_lot::Mutex;
-use shell::options::DIR_VARIABLE;
 use shell::output::{Format, print};
-use ticket::seal::Sealed;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use world::Clock;
 use world::clock::SystemClock;
 
-use super::check_use_up;
+use super::event_cluster::EventCluster;
+use super::fill;
 use super::load::{Measured, Tally, run_id};
-use super::users::Users;
+use super::users::{Users, open, win};
 use crate::dev::layout::DevDir;
-
-/// Time that one user spends on winning, and again on opening, before the run fails.
-const PATIENCE: Duration = Duration::from_secs(30);
-const SHAKE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
 pub struct WinArgs {
-    /// Directory of the dev cluster
-    #[arg(long, env = DIR_VARIABLE)]
-    dir: PathBuf,
-    /// Id of the cluster's event, to confirm that its packets may be used up
-    #[arg(long, value_name = "EVENT")]
-    use_up: Option<String>,
+    #[command(flatten)]
+    cluster: EventCluster,
     /// Users, each of whom wins and opens one packet
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     users: u64,
@@ -51,9 +41,13 @@ pub struct WinArgs {
 
 /// Fails with exit code 6 when a user wins or opens nothing in time, 7 when the event is not named.
 pub async fn run(args: WinArgs, format: Format) -> Result<()> {
-    let cluster = DevDir::load(&args.dir)?.cluster()?;
-    check_use_up(&args.dir, args.use_up.as_deref()).await?;
-    let users = Arc::new(Users::of_dev(&args.dir, args.named).await?);
+    let setting = fill::setting(args.users);
+    args.cluster.host(fill::event(args.users), setting, async |dir| run_in(dir, &args, format).await).await
+}
+
+async fn run_in(dir: &Path, args: &WinArgs, format: Format) -> Result<()> {
+    let cluster = DevDir::load(dir)?.cluster()?;
+    let users = Arc::new(Users::of_dev(dir, args.named).await?);
     let net = cluster.net()?;
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let tally = Arc::new(Mutex::new(Tally::default()));
@@ -88,24 +82,4 @@ async fn win_and_open(client: &mut Client, mut session: Session) -> Result<Durat
     let ticket = win(client, &mut session).await?;
     open(client, &mut session, &ticket).await?;
     Ok(began.elapsed())
-}
-
-/// Shakes until the user wins.
-pub(super) async fn win(client: &mut Client, session: &mut Session) -> Result<Sealed> {
-    let began = Instant::now();
-    loop {
-        let answer = match client.shake(session).await {
-            Ok(Shaken::Packet(won)) => return Ok(won.ticket),
-            Ok(other) => other.outcome().to_owned(),
-            Err(error) => error.to_string(),
-        };
-        ErrorKind::Unavailable.unless(began.elapsed() < PATIENCE, || {
-            format!("a user won no packet (last answer: {answer}); check `hongbao slot list`")
-        })?;
-        sleep(client.rest(session).max(SHAKE_AGAIN_AFTER)).await;
-    }
-}
-
-pub(super) async fn open(client: &mut Client, session: &mut Session, ticket: &Sealed) -> Result<()> {
-    client.open(session, ticket, PATIENCE).await.map(drop).context(ErrorKind::Unavailable, "opening a packet")
 }

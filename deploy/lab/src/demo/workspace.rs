@@ -11,7 +11,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use shell::cluster_dir::ports::PORTS_PER_NODE;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::dev::layout::NODES;
+use crate::dev::layout::{NODES, check_free};
 use crate::dev::{self, party};
 
 pub struct Workspace {
@@ -46,7 +46,8 @@ impl Workspace {
 
     /// Takes a temporary directory for a cluster alone. The paths of budget and script are empty.
     pub(crate) fn without_event(base_port: Option<u16>) -> Result<Workspace> {
-        Workspace::create(None, Some((PathBuf::new(), PathBuf::new())), ["", ""], base_port)
+        let base_port = choose_ports(NODES.len(), base_port)?;
+        Workspace::create(None, Some((PathBuf::new(), PathBuf::new())), ["", ""], Some(base_port))
     }
 
     pub fn build_dir(&self) -> PathBuf {
@@ -94,6 +95,20 @@ impl Workspace {
         }
         Ok(())
     }
+}
+
+/// Returns the first port for this many nodes. Fails if a port from `base_port` on is taken.
+pub(crate) fn choose_ports(nodes: usize, base_port: Option<u16>) -> Result<u16> {
+    let Some(base_port) = base_port else { return free_ports(nodes) };
+    let count = nodes * usize::from(PORTS_PER_NODE);
+    let highest = usize::from(u16::MAX) - count;
+    ErrorKind::Invalid.unless((1..=highest).contains(&usize::from(base_port)), || {
+        format!("the cluster needs {count} ports: choose a --base-port from 1 to {highest}")
+    })?;
+    for port in (base_port..).take(count) {
+        check_free(format!("127.0.0.1:{port}"))?;
+    }
+    Ok(base_port)
 }
 
 /// Finds free ports for this many nodes below the ephemeral range, so that no outgoing connection takes one meanwhile.

@@ -184,7 +184,7 @@ fn start_in(folder: &Path, command: &mut Command, name: impl Display) -> Result<
     process::start(command, &folder.join("pid")).context(ErrorKind::Other, format!("starting {name}"))
 }
 
-pub(super) fn check_free(address: impl ToSocketAddrs + Display) -> Result<()> {
+pub(crate) fn check_free(address: impl ToSocketAddrs + Display) -> Result<()> {
     let used = |error| format!("{address} cannot be used ({error}); choose another --base-port");
     TcpListener::bind(&address).map(drop).map_err(|error| OpError::new(ErrorKind::Conflict, used(error)))
 }
