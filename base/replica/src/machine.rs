@@ -124,6 +124,11 @@ impl<'a> Txn<'a> {
         self.writes.len()
     }
 
+    /// Returns a key's value if this transaction has written or deleted it.
+    fn staged(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.writes.get(key).cloned().or_else(|| self.writes.is_emptied(key).then_some(None))
+    }
+
     pub(crate) fn into_writes(self) -> Staged {
         self.writes
     }
@@ -131,11 +136,11 @@ impl<'a> Txn<'a> {
 
 impl View for Txn<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        match self.writes.get(key) {
-            Some(written) => Ok(written.clone()),
-            None if self.writes.is_emptied(key) => Ok(None),
-            None => self.base.get(key),
-        }
+        self.staged(key).map_or_else(|| self.base.get(key), Ok)
+    }
+
+    fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.staged(key).map_or_else(|| self.base.get_uncached(key), Ok)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError> {
@@ -278,19 +283,27 @@ impl<'a> PrefixView<'a> {
         let end = prefix_end(&prefix);
         PrefixView { base, prefix, end }
     }
-}
 
-impl View for PrefixView<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    fn with_prefix<R>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> R) -> R {
         // Most keys are short: no allocation for them.
         let len = self.prefix.len() + key.len();
         let mut short = [0u8; 128];
         if len > short.len() {
-            return self.base.get(&[self.prefix.as_ref(), key].concat());
+            return read(&[self.prefix.as_ref(), key].concat());
         }
         short[..self.prefix.len()].copy_from_slice(&self.prefix);
         short[self.prefix.len()..len].copy_from_slice(key);
-        self.base.get(&short[..len])
+        read(&short[..len])
+    }
+}
+
+impl View for PrefixView<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.with_prefix(key, |key| self.base.get(key))
+    }
+
+    fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.with_prefix(key, |key| self.base.get_uncached(key))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError> {
