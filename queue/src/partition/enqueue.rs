@@ -18,6 +18,7 @@
 //! Invariant: a duplicate costs no log entry and no fsync. Neither does a message over a cap other than 0.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use replica::engine::{EngineError, View};
@@ -111,9 +112,18 @@ impl Partition {
 
     async fn propose_messages(&self, request: EnqueueRequest) -> Result<Vec<EnqueueResult>, PartitionError> {
         let count = request.messages.len();
-        match self.propose(Change::Enqueue(request)).await {
+        let accepted = || vec![EnqueueResult { outcome: Some(Outcome::Accepted(Accepted {})) }; count];
+        let proposal = self.propose(Change::Enqueue(request));
+        let outcome = if armed(Mutant::EnqueueBeforeSync) {
+            const SLOW_SYNC: Duration = Duration::from_millis(100);
+            let Ok(outcome) = tokio::time::timeout(SLOW_SYNC, proposal).await else { return Ok(accepted()) };
+            outcome
+        } else {
+            proposal.await
+        };
+        match outcome {
             Err(PartitionError::Queue(QueueError::Unknown(_))) if armed(Mutant::UnknownIsSuccess) => {
-                Ok(vec![EnqueueResult { outcome: Some(Outcome::Accepted(Accepted {})) }; count])
+                Ok(accepted())
             }
             Ok(Kind::Enqueued(reply)) if reply.results.len() == count => Ok(reply.results),
             Ok(other) => Err(unexpected(&other)),
