@@ -106,6 +106,9 @@ pub struct NodeReport {
     /// True if the node reads builds with a brand, terms, a default allowance or text codes.
     #[serde(default)]
     pub knows_campaigns: bool,
+    /// True if the node's partitions can store batches.
+    #[serde(default)]
+    pub knows_batches: bool,
     /// The numbers of data groups and of partitions, which a node that holds only some cannot be asked to count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_counts: Option<[u32; 2]>,

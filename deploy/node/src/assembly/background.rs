@@ -19,6 +19,7 @@ use crate::context::AdminContext;
 use crate::deletion::janitor::Stores;
 use crate::files::issue_journals;
 use crate::files::slot_keys::Neighbours;
+use crate::groups::level::LevelRaiser;
 use crate::logins::key_sets::KeyLoader;
 use crate::logins::name_key::FirstRecords;
 use crate::payments::deposits;
@@ -104,14 +105,29 @@ impl Background {
         };
         tasks.run((Arc::clone(&context.janitor), stores), |(janitor, stores)| janitor.run(stores));
         if node.plays(NodeRole::Control) {
-            let sources = (Arc::clone(kv), Arc::clone(&context.store), Arc::clone(access));
-            tasks.run(sources.clone(), deposits::keep_booked);
-            // Other control nodes read the claims when they are first asked.
-            if cluster.is_voter(node.id) {
-                tasks.run((Arc::clone(&context.tally), sources), |(tally, sources)| {
-                    tally::keep_up(tally, sources)
-                });
-            }
+            start_bookkeeping(tasks, context);
+        }
+        if cluster.is_storage_node(node.id) {
+            start_raising_levels(tasks, context, environment);
         }
     }
+}
+
+fn start_bookkeeping(tasks: &mut Tasks, context: &AdminContext) {
+    let sources = (Arc::clone(&context.kv), Arc::clone(&context.store), Arc::clone(&context.access));
+    tasks.run(sources.clone(), deposits::keep_booked);
+    // Other control nodes read the claims when they are first asked.
+    if context.cluster.is_voter(context.node) {
+        tasks.run((Arc::clone(&context.tally), sources), |(tally, sources)| tally::keep_up(tally, sources));
+    }
+}
+
+fn start_raising_levels(tasks: &mut Tasks, context: &AdminContext, environment: &Environment) {
+    let raiser = LevelRaiser {
+        kv: Arc::clone(&context.kv),
+        partitions: Arc::clone(&context.partitions),
+        clock: Arc::clone(&environment.clock),
+        not_before: environment.tuning.batches_from,
+    };
+    tasks.run(raiser, LevelRaiser::run);
 }

@@ -7,9 +7,9 @@ use payment::payout::payer;
 use payment::payout::provider::Provider;
 use queue::partition::PartitionConfig;
 use replica::config::ReplicaConfig;
-use world::Clock;
 use world::disk::Disk;
 use world::net::{Line, Net, Tls, UserThreads};
+use world::{Clock, UnixMs};
 
 use crate::process::storage::Storage;
 
@@ -40,6 +40,8 @@ pub struct Tuning {
     /// Its heartbeat and election times are replaced by those of `cluster.toml`.
     pub replica: ReplicaConfig,
     pub partition: PartitionConfig,
+    /// A time before which no partition begins to store batches, as if an upgrade ended then.
+    pub batches_from: Option<UnixMs>,
     /// Page size for long ranges, overriding the ports' default.
     pub page_bytes: Option<usize>,
     pub payer: payer::Tuning,

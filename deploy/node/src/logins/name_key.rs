@@ -20,7 +20,7 @@ use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
 use crate::files::slot_keys::Neighbours;
-use crate::peers::upgraded::{CAMPAIGNS, CORRECTIONS, EDITIONS, MOVES, PURSES, VIEW_SUMS};
+use crate::peers::upgraded::{BATCHES, CAMPAIGNS, CORRECTIONS, EDITIONS, MOVES, PURSES, VIEW_SUMS};
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -48,6 +48,7 @@ impl FirstRecords {
             VIEW_SUMS.register(&*kv, &others.connected),
             CORRECTIONS.register(&*kv, &others.connected),
             CAMPAIGNS.register(&*kv, &others.connected),
+            BATCHES.register(&*kv, &others.connected),
             MOVES.register(&*kv, &others.connected)
         );
     }
@@ -73,7 +74,8 @@ impl FirstRecords {
         let name_key = records::put(NAME_KEY, &self.name_key_record());
         let mut writes = vec![sessions, name_key];
         writes.extend(
-            [PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS, CAMPAIGNS].map(|feature| feature.put()),
+            [PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS, CAMPAIGNS, BATCHES]
+                .map(|feature| feature.put()),
         );
         writes.extend(self.placement.iter().map(|placement| records::put(PLACEMENT_KEY, placement)));
         records::write(kv, absent.into(), writes).await?;

@@ -68,6 +68,14 @@ pub(crate) const CAMPAIGNS: Feature = Feature {
     is_known: |report| report.knows_campaigns,
 };
 
+/// Feature level 1 of the queue. Only voters must know it. But it begins by itself, and operators may take a zone
+/// back until the last node of any role is upgraded.
+pub(crate) const BATCHES: Feature = Feature {
+    key: "hongbao/knows-batches",
+    is_for_voters_only: false,
+    is_known: |report| report.knows_batches,
+};
+
 /// Each node's word on whether it knows a feature; `None` if it does not answer.
 pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
 
