@@ -43,6 +43,8 @@ pub enum Purpose {
     Amendments = 12,
     /// The choice whether groups move; 1 is added for the moves.
     Moves = 13,
+    /// The time at which the queue begins to store batches.
+    Batches = 40,
     /// The choice whether users have allowances; 1 is added for their logins.
     Allowances = 63,
     /// Lives of followers; 1 is added for the pause of payouts.
@@ -97,6 +99,8 @@ const MOVES_ONE_IN: u32 = 2;
 const ALLOWANCES_ONE_IN: u32 = 3;
 /// Allowance of a token without one, in such an event.
 pub const DEFAULT_ALLOWANCE: u32 = 2;
+/// In one seed of this many, the queue begins to store batches amid the faults.
+const LATE_BATCHES_ONE_IN: u32 = 3;
 const AMENDED_ONE_IN: u32 = 4;
 /// Slots of an amended event, unless I14 judges it: enough that several are still to come.
 const AMENDED_SLOTS: u32 = 5;
@@ -201,6 +205,8 @@ pub struct Knobs {
     pub moves: bool,
     /// True if users get rising allowances, and replay their old tokens.
     pub allowances: bool,
+    /// Time until which the queue keeps feature level 0, as during an upgrade.
+    pub batches_from_ms: Option<u64>,
     /// True if many users open packets at random moments, and the queue's work for them is counted.
     pub steady_opens: bool,
 }
@@ -217,6 +223,10 @@ impl Knobs {
         let may_limit = knobs.scenario == Scenario::Event && knobs.flow.is_none();
         knobs.allowances =
             may_limit && stream(seed, Purpose::Allowances, 0).random_ratio(1, ALLOWANCES_ONE_IN);
+        let mut upgrade = stream(seed, Purpose::Batches, 0);
+        if upgrade.random_ratio(1, LATE_BATCHES_ONE_IN) {
+            knobs.batches_from_ms = Some(upgrade.random_range(SET_SLOTS_FROM_MS..knobs.safety_ms));
+        }
         knobs
     }
 
@@ -282,6 +292,7 @@ impl Knobs {
             stops_sponsors: false,
             moves: false,
             allowances: false,
+            batches_from_ms: None,
             steady_opens: false,
         }
     }

@@ -30,7 +30,7 @@ use ticket::sign::SigningKey;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use world::background::spawn;
-use world::{GroupId, NodeId};
+use world::{GroupId, NodeId, UnixMs};
 
 use crate::editions::KnownEdition;
 use crate::env::clock::SimClock;
@@ -242,7 +242,15 @@ pub(crate) fn tuning(knobs: &Knobs) -> Tuning {
     };
     let high_water_messages = knobs.high_water / u64::from(knobs.partitions);
     let partition = PartitionConfig { high_water_messages, ..PartitionConfig::default() };
-    Tuning { replica, partition, page_bytes: knobs.page_bytes, payer: PAYER_PAUSES, provider: None }
+    let batches_from = knobs.batches_from_ms.map(|ms| UnixMs(EPOCH_MS + ms));
+    Tuning {
+        replica,
+        partition,
+        batches_from,
+        page_bytes: knobs.page_bytes,
+        payer: PAYER_PAUSES,
+        provider: None,
+    }
 }
 
 /// Parts that the hosts have in common, and the clients made from them.

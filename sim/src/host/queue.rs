@@ -32,6 +32,11 @@ const CAP: u32 = 15;
 const POISON: &str = "poison";
 const TRIES: u32 = 6;
 const LEASED_MOST: usize = 4;
+/// Share of the deliveries that are acked at once, unless they are poison.
+const SUCCESS_PERCENT: u32 = 70;
+const NACK_DELAY_MS: u64 = 700;
+/// Time from the end of a lease to a slow consumer's ack.
+const LATE_BY_MS: u64 = 370;
 const WAIT: Duration = Duration::from_millis(500);
 const AGAIN_AFTER: Duration = Duration::from_millis(700);
 const STAND_STILL: Duration = Duration::from_millis(50);
@@ -94,30 +99,43 @@ impl QueueClient {
                 pause(&mut self.chance, 20..=200).await;
                 continue;
             };
-            for delivery in deliveries {
-                if self.handle(delivery, lease_ms).await.is_none() {
-                    break;
-                }
-            }
+            self.handle(deliveries, lease_ms).await;
         }
     }
 
-    /// Returns `None` when the device has failed.
-    async fn handle(&mut self, delivery: recorded::Delivery, lease_ms: u64) -> Option<()> {
+    /// Acks the messages that succeed in one request, as a settler does, and then fails the others. Returns `None`
+    /// when the device has failed.
+    async fn handle(&mut self, deliveries: Vec<recorded::Delivery>, lease_ms: u64) -> Option<()> {
+        let (done, failed): (Vec<_>, Vec<_>) =
+            deliveries.into_iter().partition(|delivery| self.succeeds(delivery));
+        if !done.is_empty() {
+            unless_crashed(&mut self.device, &self.line.shared, self.line.ack_together(&done)).await?;
+        }
+        for delivery in failed {
+            self.fail(delivery, lease_ms).await?;
+        }
+        Some(())
+    }
+
+    fn succeeds(&mut self, delivery: &recorded::Delivery) -> bool {
+        !delivery.key.starts_with(POISON) && self.chance.random_ratio(SUCCESS_PERCENT, 100)
+    }
+
+    async fn fail(&mut self, delivery: recorded::Delivery, lease_ms: u64) -> Option<()> {
         let receipt = delivery.receipt;
         let call = if delivery.key.starts_with(POISON) {
             QueueCall::Nack { receipt, delay_ms: self.chance.random_range(0..30), excused: false }
-        } else {
+        } else if self.line.shared.going_home() {
             // Once the clients stop, messages are only acked, so that the queue drains.
-            let kind = if self.line.shared.going_home() { 0 } else { self.chance.random_range(0..20) };
-            match kind {
-                0..14 => QueueCall::Ack { receipt },
-                14..16 => QueueCall::Nack { receipt, delay_ms: kind * 50, excused: kind == 15 },
+            QueueCall::Ack { receipt }
+        } else {
+            match self.chance.random_range(0..3) {
+                0 => QueueCall::Nack { receipt, delay_ms: NACK_DELAY_MS, excused: self.chance.random() },
                 // It crashed with the message in its hands.
-                16..18 => return Some(()),
+                1 => return Some(()),
                 _ => {
                     // It is slow: the lease has run out when it acks.
-                    tokio::time::sleep(Duration::from_millis(lease_ms + kind * 20)).await;
+                    tokio::time::sleep(Duration::from_millis(lease_ms + LATE_BY_MS)).await;
                     QueueCall::Ack { receipt }
                 }
             }
@@ -135,24 +153,61 @@ impl QueueClient {
         Some(if matches!(one, Outcome::Done(_)) { one } else { other })
     }
 
-    /// Makes a call; returns `None` when the device fails meanwhile, and the outcome stays unknown.
     async fn record(&mut self, call: QueueCall) -> Option<Outcome<QueueReply>> {
-        tokio::select! {
-            biased;
-            () = self.device.crashed() => {
-                self.line.shared.happened("clients-failed");
-                None
-            }
-            outcome = self.line.call(call) => Some(outcome),
+        unless_crashed(&mut self.device, &self.line.shared, self.line.call(call)).await
+    }
+}
+
+/// Makes a call; returns `None` when the device fails meanwhile, and the outcome stays unknown.
+async fn unless_crashed<T>(
+    device: &mut CrashChance,
+    shared: &RunState,
+    call: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = device.crashed() => {
+            shared.happened("clients-failed");
+            None
         }
+        outcome = call => Some(outcome),
     }
 }
 
 impl Line {
     async fn call(&self, call: QueueCall) -> Outcome<QueueReply> {
+        let id = self.invoke(&call);
+        let answer = self.make(&call).await;
+        self.finish(id, &call, answer)
+    }
+
+    /// Acks messages in one request, and records a call for each.
+    async fn ack_together(&self, deliveries: &[recorded::Delivery]) {
+        let mut invoked = Vec::new();
+        let mut receipts = Vec::new();
+        for delivery in deliveries {
+            let call = QueueCall::Ack { receipt: delivery.receipt.clone() };
+            invoked.push((self.invoke(&call), call));
+            receipts.push(receipt_of(&delivery.receipt));
+        }
+        let answers = self.queue.ack(receipts).await;
+        for ((id, call), answer) in invoked.into_iter().zip(answers) {
+            self.finish(id, &call, answer.map(|()| QueueReply::Settled));
+        }
+    }
+
+    fn invoke(&self, call: &QueueCall) -> usize {
         let now = self.shared.moment();
-        let id = self.shared.evidence().queue.history.invoke(now, self.number, None, call.clone());
-        let outcome = match self.make(&call).await {
+        self.shared.evidence().queue.history.invoke(now, self.number, None, call.clone())
+    }
+
+    fn finish(
+        &self,
+        id: usize,
+        call: &QueueCall,
+        answer: Result<QueueReply, QueueError>,
+    ) -> Outcome<QueueReply> {
+        let outcome = match answer {
             Ok(reply) => Outcome::Done(reply),
             Err(QueueError::Capped(_)) => Outcome::Refused(CAPPED.to_owned()),
             Err(QueueError::Unknown(_)) => Outcome::Unknown,

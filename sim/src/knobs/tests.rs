@@ -65,3 +65,12 @@ fn long_slots_are_long_enough_and_cost_no_longer_run() {
     assert!((events / 5..events / 3).contains(&long), "{long} of {events} events are judged by I14");
     assert_eq!(places.len(), 4, "one of the zones, or all: {places:?}");
 }
+
+#[test]
+fn some_events_and_some_queues_begin_to_store_batches_amid_the_faults() {
+    for scenario in [Scenario::Event, Scenario::Queue] {
+        let mut drawn = (0..200).map(Knobs::derive).filter(|knobs| knobs.scenario == scenario);
+        assert!(drawn.any(|knobs| knobs.batches_from_ms.is_some_and(|ms| ms < knobs.safety_ms)));
+        assert!(drawn.any(|knobs| knobs.batches_from_ms.is_none()));
+    }
+}
