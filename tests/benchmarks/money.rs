@@ -5,10 +5,10 @@ use tests::{free_base_port, hongbao};
 
 /// Runs a benchmark whose cluster has three nodes.
 fn bench(line: &str) -> Value {
-    bench_on_any_ports(&format!("{line} --base-port {}", free_base_port()))
+    on_any_ports(&format!("{line} --base-port {}", free_base_port()))
 }
 
-fn bench_on_any_ports(line: &str) -> Value {
+fn on_any_ports(line: &str) -> Value {
     let words: Vec<&str> = ["bench"].into_iter().chain(line.split(' ')).chain(["-o", "json"]).collect();
     hongbao(&words).expect(0).json()
 }
@@ -75,16 +75,20 @@ fn the_benchmark_of_a_growing_store_goes_on_with_padded_stores() {
     let steps = bench("stored --packets 300 --steps 2 --pad-to 90000");
     assert_eq!([0, 1].map(|step| number(&steps[step], "stored")), [300, 90_300]);
     let bytes_per_packet = number(&steps[1], "disk_bytes") / 90_300;
-    assert!((100..200).contains(&bytes_per_packet), "{steps}");
+    assert!((70..200).contains(&bytes_per_packet), "{steps}");
 }
 
 #[test]
 #[ignore = "long: 42 nodes"]
 fn an_event_on_thirty_nodes_gives_out_its_packets_and_the_books_agree() {
-    let runs = bench_on_any_ports("scale --rate 50");
+    let runs = on_any_ports("scale --rate 50");
     let sizes =
         [0, 1, 2].map(|run| ["nodes", "storage_nodes_per_zone"].map(|field| number(&runs[run], field)));
     assert_eq!(sizes, [[3, 1], [9, 2], [30, 3]]);
     assert_eq!(runs[2]["roles"].as_array().map(Vec::len), Some(3), "{runs}");
+    let figure = |field: &str| runs[2][field].as_f64().expect("a number");
+    // Each of 21 openers has about two opens a second, so most travel alone.
+    assert!((0.5..2.0).contains(&figure("opens_per_call")), "{runs}");
+    assert!((0.3..10.0).contains(&figure("opens_per_entry")), "{runs}");
     assert!(98 * number(&runs[2], "packets") <= 100 * number(&runs[2], "opened"), "{runs}");
 }

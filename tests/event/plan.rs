@@ -150,6 +150,13 @@ fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
             assert!(figures[what][figure].as_f64().is_some_and(|n| n > 0.0), "{what}: {figures:#}");
         }
     }
+    let slowest = &figures["arrivals"][0];
+    for what in ["shakes", "opens", "settled_opens"] {
+        let count = |figure: &str| slowest[what][figure].as_u64().expect("a count");
+        assert!((400..600).contains(&(count("ops") + count("errors"))), "{what}: {figures:#}");
+    }
+    let per_entry = |opens: &serde_json::Value| opens["opens_per_entry"].as_f64().expect("a number");
+    assert!(per_entry(&slowest["opens"]) < per_entry(&figures["opens"]), "{figures:#}");
     figures["processors"] = 2.into();
     let dir = inputs(["", ""], ["", ""]);
     let [budget, script, file] =

@@ -4,6 +4,8 @@
 //!   busy     time that the nodes of two zones may be busy in a second, with one node each: 2 x 70 % of its processors
 //!   shakes   users / time between two shakes of a user
 //!   opens    packets of the fastest slot / time in which they are released: each is opened at once
+//!   entries  one for each partition in a tick; fewer if opens are fewer, and more if entries are full
+//!   packet   open + settle + entry x entries / opens
 //!
 //!   storage nodes      opens x packet / busy                             of a zone; the third zone may be lost
 //!   access nodes       (shakes x shake + opens x packet) / busy
@@ -17,7 +19,8 @@
 //!
 //! Invariant: a cluster accepts the proposal, and can then serve the event with one zone lost, at a load of [`BUSY_PERCENT_MAX`].
 //!
-//! Not here: disk and network latency, which opens share because they are written in batches.
+//! Not here: disk and network latency, which opens share because they are written in batches; and the calls of
+//! more than the three openers that were measured.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +46,12 @@ const STORED_BYTES_PER_PACKET: u128 = 200;
 pub const GROUPS_MAX: u64 = 64;
 /// Maximum number of messages in a partition of the queue.
 pub const PARTITION_MESSAGES_MAX: u64 = 5_000_000;
+/// Partitions of a cluster that does not set their number.
+pub const DEFAULT_PARTITIONS: u64 = 2;
+/// Entries a second that a busy partition writes, unless they fill up sooner.
+pub const TICKS_PER_S: u64 = 50;
+/// Messages with which a leader proposes an entry before its tick.
+pub const FULL_ENTRY_MESSAGES: u64 = 256;
 
 /// Processors of a node, and the processor time that an operation takes at all nodes together.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +60,21 @@ pub struct Costs {
     pub shake_ns: u64,
     /// Time for a new connection and its first shake.
     pub connect_ns: u64,
+    /// Time for an open, without its share of a log entry.
     pub open_ns: u64,
+    /// Time for an entry of a partition's log, however many opens it holds.
+    pub entry_ns: u64,
     pub settle_ns: u64,
+}
+
+impl Costs {
+    /// Returns the time of an open with its share of an entry, if the queue gets this many opens a second.
+    pub fn open_ns_at(&self, opens_per_s: u64, partitions: u64) -> u64 {
+        let opens = u128::from(opens_per_s.max(1));
+        let on_ticks = u128::from(partitions) * u128::from(TICKS_PER_S);
+        let entries = on_ticks.clamp(opens.div_ceil(FULL_ENTRY_MESSAGES.into()), opens);
+        self.open_ns.saturating_add(narrow(entries * u128::from(self.entry_ns) / opens))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -230,7 +252,27 @@ impl Needs {
 }
 
 fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, String> {
-    let Costs { processors, shake_ns, connect_ns, open_ns, settle_ns } = *costs;
+    // Each partition adds entries, whose cost may need more storage nodes, and so more partitions.
+    for partitions in DEFAULT_PARTITIONS..GROUPS_MAX {
+        if let Ok(proposal) = propose_paying_for(partitions, slots, crowd, costs)
+            && proposal.queue_partitions <= partitions
+        {
+            return Ok(proposal);
+        }
+    }
+    propose_paying_for(GROUPS_MAX, slots, crowd, costs)
+}
+
+/// Proposes a cluster that has time for the entries of this many partitions.
+fn propose_paying_for(
+    paid_partitions: u64,
+    slots: &[SlotLoad],
+    crowd: Crowd,
+    costs: &Costs,
+) -> Result<Proposal, String> {
+    let Costs { processors, shake_ns, connect_ns, settle_ns, .. } = *costs;
+    let opens = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
+    let open_ns = costs.open_ns_at(narrow(opens), paid_partitions);
     let [shake_ns, connect_ns, open_ns, settle_ns] =
         [shake_ns, connect_ns, open_ns, settle_ns].map(|ns| u128::from(ns.max(1)));
     let processors_ns = ZONES_LEFT * u128::from(processors.max(1)) * SECOND_NS;
@@ -238,7 +280,6 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
     let most_storage_ns = u128::from(GROUPS_MAX) * busy_ns;
 
     let shakes = (u128::from(crowd.users) * 1_000).div_ceil(u128::from(crowd.interval_ms.max(1)));
-    let opens = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
     let settles_later = most_storage_ns < opens * (open_ns + settle_ns);
     let packet_ns = if settles_later { open_ns } else { open_ns + settle_ns };
     let crowd_ns = shakes * shake_ns;
@@ -250,7 +291,10 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
         storage: (opens * packet_ns).div_ceil(busy_ns).max(1),
         is_mostly_shakes: opens * packet_ns <= crowd_ns,
     };
-    check_limits(needs, check_speed(slots, open_ns, most_storage_ns))
+    // A longer slot would have as many entries a second, so their time is set aside first.
+    let bare_open_ns = u128::from(costs.open_ns.max(1));
+    let for_opens_ns = most_storage_ns.saturating_sub(opens * (open_ns - bare_open_ns)).max(1);
+    check_limits(needs, check_speed(slots, bare_open_ns, for_opens_ns))
         .map_err(|limits| format!("{}\nthe first limit: {limits}", needs.describe(processors)))?;
     let nodes = needs.access();
     let storage_ns = needs.storage * busy_ns;

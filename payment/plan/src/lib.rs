@@ -42,7 +42,10 @@ mod verify;
 pub use amend::{AmendOptions, AmendSummary, amend};
 pub use budget::{Batch, Budget, Split, Tier};
 pub use build::{BuildOptions, BuildSummary, Watch, build};
-pub use capacity::{Costs, Crowd, GROUPS_MAX, PARTITION_MESSAGES_MAX, Proposal, SlotProposal};
+pub use capacity::{
+    Costs, Crowd, DEFAULT_PARTITIONS, FULL_ENTRY_MESSAGES, GROUPS_MAX, PARTITION_MESSAGES_MAX, Proposal,
+    SlotProposal, TICKS_PER_S,
+};
 pub use error::{BuildError, CheckError, PlanError, VerifyError};
 pub use inputs::{CheckSummary, PageRow, Plan, check, load, load_changed, parse};
 pub use instant::InstantFile;

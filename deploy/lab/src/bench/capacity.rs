@@ -1,52 +1,69 @@
 //! `hongbao bench capacity` measures the rate and the nodes' processor time of each thing that users do.
 //!
-//! Three zones and a crowd share the machine, so a rate says little about a cluster. The processor time that an
-//! operation takes at all nodes together does not depend on the crowd: `hongbao plan capacity` sizes an event by it.
+//! Three zones and a crowd share the machine, so a rate says little about a cluster. `hongbao plan capacity` sizes
+//! an event by the processor time that an operation takes at all nodes together.
 //!
 //! ```text
-//!   shakes       of users whose sessions are known; all of them win, which costs most
-//!   connections  a new one for each shake, as when a lost zone's users come
-//!   opens        durable on two zones, with settlement switched off
-//!   settled      the queue that those have filled, with nothing else to do
+//!   shakes         of users whose sessions are known; all of them win, which costs most
+//!   connections    a new one for each shake, as when a lost zone's users come
+//!   opens          durable on two zones, with settlement switched off
+//!   settled opens  the same, while settlement runs
+//!   settled        the queue that opens have filled, with nothing else to do
 //! ```
+//! An open costs less the more opens share its log entry. So calls first arrive at random, at set rates, and then
+//! as fast as the nodes answer.
 
+mod crowd;
+mod figures;
+mod model;
+
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access_client::wire::{Shaken, WonPacket};
-use access_client::{Client, Connections, Session};
 use admin::clients;
-use admin::config::Node;
-use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{ErrorKind, Result};
 use clap::Args;
-use plan::Costs;
 use queue::api::Queue;
 use queue::client::QueueClient;
-use serde::{Deserialize, Serialize};
-use shell::output::{Format, print, table};
-use ticket::seal::Sealed;
-use tokio::sync::Mutex;
-use world::net::Net;
+use shell::output::{Format, print};
+use tokio::time::{Instant, sleep};
 use world::text::grouped;
 
-use super::load::{LoadArgs, Measured, closed_loop, with_server_time};
-use super::stage::{SLOT, Setting, Stage, on_stage};
+use self::crowd::{Crowd, IDLE_WITHIN, USERS, Workload};
+use self::figures::Arrivals;
+pub use self::figures::Figures;
+use super::fill::JOURNALLED_WITHIN;
+use super::load::{LoadArgs, Measured, closed_loop, open_loop};
+use super::stage::{SLOT, Setting, Stage, await_settlement, on_stage};
 
 pub const SECONDS: u64 = 8;
-/// Longest measured time of an operation, in seconds. Shakes and connections fit in the slot together.
+/// Longest measured time of an operation, in seconds.
 const SECONDS_MAX: u64 = 20;
-const _: () = assert!(2 * SECONDS_MAX + 10 <= SLOT.as_secs(), "nobody wins after the slot");
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Usual time for starting the cluster, logging the users in, and switching settlement.
+const PREPARATION: Duration = Duration::from_secs(20);
 
-/// Calls in flight per processor: enough to keep it busy, too few to queue up.
-const CALLS_PER_PROCESSOR: u32 = 32;
-/// Maximum calls in flight. A process is often limited to 1,024 open files.
-const CALLS_MAX: u32 = 768;
-/// Users who take turns on a connection, so that each opens few packets, as in an event.
-const USERS_PER_CALLER: u64 = 64;
+/// Shakes in flight per processor: enough to keep it busy, too few to queue up.
+const SHAKES_PER_PROCESSOR: u32 = 32;
+const CONNECTIONS: u32 = 2_400;
+const CONNECTIONS_MAX: i64 = 20_000;
+const _: () = assert!(CONNECTIONS_MAX as u64 <= USERS, "every connection has a user");
+/// Open files of a node that no user gets, rounded up (docs/reference/limits.md).
+const FILES_RESERVED: u64 = 3_000;
+/// Further files for each connection. Each of three nodes gives one address an eighth of its files.
+const FILES_PER_CONNECTION: u64 = 3;
+
+/// The only rate that `plan capacity` measures by itself.
+const FITTED_RATE: u32 = 500;
+/// Maximum sum of the rates times the seconds. It leaves most of the event's packets for saturation.
+const ARRIVALS_MAX: u64 = 400_000;
+/// Measurements at each rate: shakes, opens and settled opens.
+const PHASES_PER_RATE: u64 = 3;
+/// Other measurements: idle nodes, shakes, connections, opens and their backlog.
+const OTHER_PHASES: u64 = 5;
 
 #[derive(Clone, Debug, Args)]
 pub struct CapacityArgs {
@@ -59,6 +76,13 @@ pub struct CapacityArgs {
     /// Seconds to measure each operation
     #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
+    /// Random arrivals a second. The model is fitted to the lowest rate and to saturation, and checked at the others
+    #[arg(long, value_delimiter = ',', default_value = "500,2000", value_parser = clap::value_parser!(u32).range(10..))]
+    rates: Vec<u32>,
+    /// Connections to all nodes together. At saturation, each has an open in flight [default: 2400, if the limit on
+    /// open files allows]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=CONNECTIONS_MAX))]
+    connections: Option<u32>,
     /// Run the cluster without TLS, to see what TLS costs
     #[arg(long)]
     insecure: bool,
@@ -67,116 +91,172 @@ pub struct CapacityArgs {
     named: bool,
 }
 
-/// Figures of a machine, which `hongbao plan capacity` reads.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Figures {
-    processors: u32,
-    shakes: Measured,
-    connections: Measured,
-    opens: Measured,
-    settled: Measured,
-}
-
-impl Figures {
-    /// Returns the costs by which an event is sized. Fails with `Invalid` if a processor time is missing or
-    /// impossible.
-    pub fn costs(&self) -> Result<Costs> {
-        let ns = |Measured { what, server_us_per_op, .. }: &Measured| {
-            let us = server_us_per_op.filter(|us| (0.001..1e6).contains(us));
-            let hint = "measure again with `hongbao bench capacity -o json`";
-            let wrong = format!("the processor time of {what} is missing or invalid: {hint}");
-            us.map(|us| (us * 1e3) as u64).context(ErrorKind::Invalid, wrong)
-        };
-        ErrorKind::Invalid
-            .unless(self.processors > 0, || "the figures need at least one processor".to_owned())?;
-        Ok(Costs {
-            processors: self.processors,
-            shake_ns: ns(&self.shakes)?,
-            connect_ns: ns(&self.connections)?,
-            open_ns: ns(&self.opens)?,
-            settle_ns: ns(&self.settled)?,
-        })
-    }
-
-    fn show(&self) -> String {
-        let rows = [&self.shakes, &self.connections, &self.opens, &self.settled].map(|measured| {
-            let Measured { what, ops_per_second, p99_us, server_us_per_op, errors, .. } = measured;
-            let p99 = if *p99_us == 0 { "-".to_owned() } else { format!("{:.1} ms", *p99_us as f64 / 1e3) };
-            let cost = format!("{:.0} us", server_us_per_op.unwrap_or_default());
-            [what.clone(), grouped(*ops_per_second as u64), p99, cost, grouped(*errors)]
-        });
-        let rows = table(&["operation", "a second", "p99", "processor time", "errors"], rows);
-        format!("{rows}\n{} processors, shared by three nodes and the simulated users", self.processors)
-    }
-}
-
 /// Fails with exit code 6 when nothing succeeded in time.
 pub async fn run(args: CapacityArgs, format: Format) -> Result<()> {
-    let setting = Setting { named: args.named, base_port: args.base_port, ..unlimited(args.insecure) };
-    print(format, &measure_in(setting, args.dir, args.seconds).await?, Figures::show)
+    print(format, &Box::pin(measure_with(args)).await?, Figures::show)
 }
 
 /// Measures this machine with a cluster of its own, each operation for some `seconds`.
 pub async fn measure(dir: Option<PathBuf>, seconds: u64, insecure: bool) -> Result<Figures> {
-    measure_in(unlimited(insecure), dir, seconds).await
+    let rates = vec![FITTED_RATE];
+    let args =
+        CapacityArgs { dir, base_port: None, seconds, rates, connections: None, insecure, named: false };
+    Box::pin(measure_with(args)).await
 }
 
-fn unlimited(insecure: bool) -> Setting {
-    Setting { insecure, ..Setting::BURST }
-}
-
-async fn measure_in(setting: Setting, dir: Option<PathBuf>, seconds: u64) -> Result<Figures> {
-    eprintln!("hongbao: starting three zones; measuring takes about {} seconds", 4 * seconds + 10);
+async fn measure_with(args: CapacityArgs) -> Result<Figures> {
+    let CapacityArgs { dir, base_port, seconds, rates, connections, insecure, named } = args;
+    let connections = allowed_connections(connections, node::raise_descriptors())?;
+    let rates = BTreeSet::from_iter(rates);
+    let arrivals = seconds * rates.iter().copied().map(u64::from).sum::<u64>();
+    ErrorKind::Invalid.unless(arrivals <= ARRIVALS_MAX, || {
+        let maximum = grouped(ARRIVALS_MAX / seconds);
+        format!("the event has too few packets: let --rates add up to at most {maximum}, or lower --seconds")
+    })?;
+    let phases = OTHER_PHASES + PHASES_PER_RATE * rates.len() as u64;
+    let expected = PREPARATION.as_secs() + phases * seconds;
+    eprintln!("hongbao: starting three zones; measuring takes about {expected} seconds");
+    let slot = SLOT + Duration::from_secs(expected + phases * IDLE_WITHIN.as_secs());
+    let setting = Setting { slot, insecure, named, base_port, ..Setting::BURST };
     on_stage(dir, setting, async |stage: Stage| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let processors = u32::try_from(processors).unwrap_or(u32::MAX);
-        let callers = callers(&stage, processors.saturating_mul(CALLS_PER_PROCESSOR).min(CALLS_MAX));
+        let crowd = Arc::new(Crowd::new(&stage, connections));
         let queue = clients::queue(&stage.connected.cluster, &stage.connected.net, None)?;
-        let bench = Bench { stage, queue, callers };
-        // Nodes check the sessions, and claim as much as is asked for.
-        bench.load(Workload::Shake, 1).await?;
-        let shakes = bench.load(Workload::Shake, seconds).await?;
-        let connections = bench.load(Workload::Connect, seconds).await?;
-        bench.stage.set(&[("switch.settling", "off")]).await?;
-        let opens = bench.load(Workload::Open, seconds).await?;
-        let on = [("switch.settling", "on")];
-        let ((), settled) = tokio::try_join!(bench.stage.set(&on), bench.settle())?;
-        Ok(Figures { processors, shakes, connections, opens, settled })
+        let bench = Bench { stage, queue, crowd, processors, seconds };
+        // Each user's first shake has its session checked. The shakes at each rate win the other half of its tickets.
+        bench.win_tickets(USERS + arrivals).await?;
+        Box::pin(bench.figures(&rates)).await
     })
     .await
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Workload {
-    Shake,
-    Connect,
-    Open,
+/// Returns the connections to use, if nodes that may open this many files keep them all.
+fn allowed_connections(asked: Option<u32>, files: u64) -> Result<u32> {
+    let room = files.saturating_sub(FILES_RESERVED) / FILES_PER_CONNECTION;
+    let room = u32::try_from(room).unwrap_or(u32::MAX);
+    let connections = asked.unwrap_or(room.clamp(1, CONNECTIONS));
+    ErrorKind::Refused.unless(connections <= room, || {
+        format!(
+            "a process may open {files} files, which allows {room} connections: raise `ulimit -Hn`, or lower \
+             --connections"
+        )
+    })?;
+    Ok(connections)
 }
 
 struct Bench {
     stage: Stage,
     queue: QueueClient,
-    callers: Vec<Arc<Mutex<Caller>>>,
+    crowd: Arc<Crowd>,
+    processors: u32,
+    seconds: u64,
 }
 
 impl Bench {
-    async fn load(&self, workload: Workload, seconds: u64) -> Result<Measured> {
-        let what = match workload {
-            Workload::Shake => "shakes",
-            Workload::Connect => "connections",
-            Workload::Open => "opens",
+    async fn figures(&self, rates: &BTreeSet<u32>) -> Result<Figures> {
+        let idle_cores = self.idle_cores().await?;
+        let mut arrivals = Vec::new();
+        for rate in rates {
+            arrivals.push(self.arrivals(*rate, idle_cores).await?);
+        }
+        let shakes = self.saturate(Workload::Shake).await?;
+        let connections = self.saturate(Workload::Connect).await?;
+        self.stage.set(&[("switch.settling", "off")]).await?;
+        let opens = self.saturate(Workload::Open).await?;
+        let on = [("switch.settling", "on")];
+        let ((), settled) = tokio::try_join!(self.stage.set(&on), self.settle())?;
+        let processors = self.processors;
+        let idle_percent = 100.0 * idle_cores;
+        let mut figures =
+            Figures { processors, shakes, connections, opens, settled, idle_percent, arrivals, model: None };
+        figures.model = figures.fit(self.stage.connected.cluster.queue.partitions);
+        Ok(figures)
+    }
+
+    async fn win_tickets(&self, count: u64) -> Result<()> {
+        let began = Instant::now();
+        while self.crowd.tickets() < count {
+            ErrorKind::Unavailable.unless(began.elapsed() < SLOT, || {
+                format!(
+                    "the users did not win {} tickets in time; measure on an idle machine",
+                    grouped(count)
+                )
+            })?;
+            self.closed_loop(Workload::Shake, 1).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the cores that the nodes keep busy without any call.
+    async fn idle_cores(&self) -> Result<f64> {
+        sleep(JOURNALLED_WITHIN).await;
+        let began = Instant::now();
+        let before = self.stage.processor_time()?;
+        sleep(Duration::from_secs(self.seconds)).await;
+        let taken = self.stage.processor_time()? - before;
+        Ok(taken.div_duration_f64(began.elapsed()))
+    }
+
+    /// Measures calls that arrive at random, and leaves the queue empty.
+    async fn arrivals(&self, rate: u32, idle_cores: f64) -> Result<Arrivals> {
+        let shakes =
+            self.meter(idle_cores, async { Ok(self.open_loop(Workload::Shake, rate).await) }).await?;
+        self.stage.set(&[("switch.settling", "off")]).await?;
+        let opens = self.meter(idle_cores, async { Ok(self.open_loop(Workload::Open, rate).await) }).await?;
+        self.stage.set(&[("switch.settling", "on")]).await?;
+        await_settlement(&self.queue).await?;
+        let open_and_settle = async {
+            let opens = self.open_loop(Workload::Open, rate).await;
+            await_settlement(&self.queue)
+                .await
+                .map(|()| Measured { what: "settled opens".to_owned(), ..opens })
         };
-        let clients = u32::try_from(self.callers.len()).expect("at most CALLS_MAX");
-        let load = LoadArgs { clients, seconds, size: 0 };
-        let measured = closed_loop(what, &load, |client| {
-            let caller = Arc::clone(&self.callers[client as usize]);
-            move |_| {
-                let caller = Arc::clone(&caller);
-                async move { caller.lock().await.workload(workload).await }
+        let settled_opens = self.meter(idle_cores, open_and_settle).await?;
+        Ok(Arrivals { rate, shakes, opens, settled_opens })
+    }
+
+    async fn saturate(&self, workload: Workload) -> Result<Measured> {
+        self.meter(0.0, async { Ok(self.closed_loop(workload, self.seconds).await) }).await
+    }
+
+    async fn open_loop(&self, workload: Workload, rate: u32) -> Measured {
+        let load = LoadArgs { clients: self.crowd.connections, seconds: self.seconds, size: 0 };
+        open_loop(workload.name(), &load, rate, || Arc::clone(&self.crowd).call(workload)).await
+    }
+
+    async fn closed_loop(&self, workload: Workload, seconds: u64) -> Measured {
+        let clients = match workload {
+            Workload::Open => self.crowd.connections,
+            Workload::Shake | Workload::Connect => {
+                self.processors.saturating_mul(SHAKES_PER_PROCESSOR).min(self.crowd.connections)
             }
-        });
-        let measured = with_server_time(&self.stage.pids, measured).await?;
-        measured.check().map(|()| measured)
+        };
+        let worker = |_: u32| {
+            let crowd = Arc::clone(&self.crowd);
+            move |_: u64| Arc::clone(&crowd).call(workload)
+        };
+        closed_loop(workload.name(), &LoadArgs { clients, seconds, size: 0 }, worker).await
+    }
+
+    /// Runs a load. Adds the opens in an entry, and the nodes' processor time beyond `idle_cores`.
+    async fn meter(&self, idle_cores: f64, load: impl Future<Output = Result<Measured>>) -> Result<Measured> {
+        let entries_before = self.stage.queue_work().await?.entries;
+        let served_before = self.crowd.served();
+        let began = Instant::now();
+        let before = self.stage.processor_time()?;
+        let measured = Box::pin(load).await?;
+        measured.check()?;
+        let taken = self.stage.processor_time()? - before;
+        let taken = taken.saturating_sub(began.elapsed().mul_f64(idle_cores));
+        // Unlike `ops`, this includes the thousands of calls that a closed loop has in flight when it stops.
+        let served = (self.crowd.served() - served_before) as f64;
+        let entries = self.stage.queue_work().await?.entries.saturating_sub(entries_before);
+        Ok(Measured {
+            server_us_per_op: Some(taken.as_micros() as f64 / served),
+            opens_per_entry: (entries > 0).then(|| served / entries as f64),
+            ..measured
+        })
     }
 
     async fn settle(&self) -> Result<Measured> {
@@ -185,7 +265,7 @@ impl Bench {
         let mut before = self.stage.processor_time()?;
         let give_up = began + SETTLED_WITHIN;
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            sleep(LOOK_EVERY).await;
             let stats = self.queue.stats().await?;
             let now = self.stage.clock.uptime();
             let ops = stats.acked.saturating_sub(acked);
@@ -207,65 +287,6 @@ impl Bench {
     }
 }
 
-fn callers(stage: &Stage, count: u32) -> Vec<Arc<Mutex<Caller>>> {
-    let Connected { cluster, net, .. } = &stage.connected;
-    let caller = |(number, node): (u32, &Node)| {
-        let first = 1 + u64::from(number) * USERS_PER_CALLER;
-        let users = stage.tokens(first..first + USERS_PER_CALLER).into_iter().map(Session::new).collect();
-        let net = Arc::clone(net);
-        let edge = [node.edge.clone()];
-        let client = Client::new(Arc::clone(&net), Arc::clone(&stage.clock), &edge);
-        Arc::new(Mutex::new(Caller { net, edge, client, users, turn: 0, tickets: Vec::new() }))
-    };
-    (0..count).zip(cluster.nodes.iter().cycle()).map(caller).collect()
-}
-
-/// Some users who share a connection.
-struct Caller {
-    net: Arc<dyn Net>,
-    edge: [String; 1],
-    client: Client,
-    users: Vec<Session>,
-    turn: usize,
-    /// Tickets to open, each with its user's place.
-    tickets: Vec<(usize, Sealed)>,
-}
-
-impl Caller {
-    async fn workload(&mut self, workload: Workload) -> Result<(), String> {
-        if let Workload::Connect = workload {
-            self.client.transport = Connections::new(&self.net, &self.edge);
-        }
-        let done = match workload {
-            Workload::Shake | Workload::Connect => self.shake().await,
-            Workload::Open => self.open().await,
-        };
-        if done.is_err() {
-            // A user who is refused and asks again at once is one caller more.
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-        done
-    }
-
-    /// Lets the next user shake. One who wins nothing has been served, too.
-    async fn shake(&mut self) -> Result<(), String> {
-        let user = self.turn;
-        self.turn = (user + 1) % self.users.len();
-        match self.client.shake(&mut self.users[user]).await.map_err(|error| error.to_string())? {
-            Shaken::Packet(WonPacket { ticket, .. }) => self.tickets.push((user, ticket)),
-            Shaken::Page { .. } | Shaken::Nothing => {}
-            refused => return Err(refused.outcome().to_owned()),
-        }
-        Ok(())
-    }
-
-    async fn open(&mut self) -> Result<(), String> {
-        let (user, ticket) = self.tickets.pop().ok_or("no unopened ticket is left")?;
-        let opened = self.client.open(&mut self.users[user], &ticket, Duration::ZERO).await;
-        opened.map(drop).map_err(|error| error.to_string())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use plan::PARTITION_MESSAGES_MAX;
@@ -274,21 +295,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_sized_by_figures_that_can_be() {
-        let costs = |settled_us| {
-            let measured = |server_us_per_op| Measured { server_us_per_op, ..Measured::default() };
-            let [shakes, connections, opens, settled] =
-                [Some(1.5), Some(2.0), Some(300.0), settled_us].map(measured);
-            Figures { processors: 2, shakes, connections, opens, settled }.costs()
-        };
-        let found = costs(Some(99.5)).expect("all are there");
-        assert_eq!(
-            [found.shake_ns, found.connect_ns, found.open_ns, found.settle_ns],
-            [1_500, 2_000, 300_000, 99_500]
-        );
-        for wrong in [None, Some(0.0), Some(-1.0), Some(f64::NAN), Some(1e300)] {
-            assert!(costs(wrong).is_err_and(|error| error.kind == ErrorKind::Invalid), "{wrong:?}");
-        }
+    fn connections_stay_within_the_limit_on_open_files() {
+        assert_eq!(allowed_connections(None, u64::MAX).ok(), Some(CONNECTIONS));
+        assert_eq!(allowed_connections(None, 4_096).ok(), Some(365));
+        let refused = allowed_connections(Some(366), 4_096).expect_err("too many");
+        assert!(refused.to_string().contains("allows 365 connections"), "{refused}");
     }
 
     #[test]
@@ -296,10 +307,17 @@ mod tests {
         assert_eq!(plan::GROUPS_MAX, u64::from(admin::config::PARTITIONS_MAX));
         assert_eq!(plan::GROUPS_MAX, u64::from(admin::config::DATA_GROUPS_MAX));
         assert_eq!(plan::GROUPS_MAX, admin::config::STORAGE_NODES_MAX as u64);
+        assert_eq!(plan::DEFAULT_PARTITIONS, u64::from(admin::config::Queue::default().partitions));
     }
 
     #[test]
     fn a_partition_holds_what_events_are_sized_by() {
         assert_eq!(PartitionConfig::default().high_water_messages, PARTITION_MESSAGES_MAX);
+    }
+
+    #[test]
+    fn events_are_sized_by_the_rhythm_of_the_nodes() {
+        assert_eq!(world::rhythm::TICK.as_millis() * u128::from(plan::TICKS_PER_S), 1_000);
+        assert_eq!(world::rhythm::FULL as u64, plan::FULL_ENTRY_MESSAGES);
     }
 }

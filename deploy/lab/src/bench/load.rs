@@ -1,7 +1,9 @@
-//! The closed loop: workers with one request in flight each, a stop time, and one histogram. Two sides can be
-//! measured in alternation, so that other load on the machine affects both.
+//! Loads and their histograms. In a closed loop, each worker has one request in flight. In an open loop, requests
+//! arrive whatever the answers do. Two sides can be measured in alternation, so that other load on the machine affects
+//! both.
 //!
-//! Invariant: answers after the stop time do not count. Each ratio compares two consecutive rounds. The
+//! Invariant: a closed loop ignores answers after its stop time.
+//! Each ratio compares two consecutive rounds. The
 //! result is the median of those ratios, not the ratio of the medians.
 
 use std::future::Future;
@@ -11,14 +13,15 @@ use std::time::Duration;
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use hdrhistogram::Histogram;
+use judge::crowd::random_gap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shell::output::{Format, print};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use world::net::UserThreads;
-use world::rng;
+use world::rng::{self, Seed};
 use world::text::grouped;
 
 use crate::dev::process::processor_time;
@@ -122,6 +125,9 @@ pub struct Measured {
     pub max_us: u64,
     /// Processor time that the servers took for each of `ops`, where their processes are known.
     pub server_us_per_op: Option<f64>,
+    /// Opens for each entry of the queue's logs, where those are counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub opens_per_entry: Option<f64>,
     /// Operations that failed, or whose outcome is not known.
     pub errors: u64,
     pub first_error: Option<String>,
@@ -196,6 +202,7 @@ impl Tally {
             p99_us: latency_us.value_at_quantile(0.99),
             max_us: latency_us.max(),
             server_us_per_op: None,
+            opens_per_entry: None,
             errors,
             first_error,
         }
@@ -210,6 +217,35 @@ where
     F: Future<Output = Result<(), String>> + Send,
 {
     closed_loop_on(&Handle::current(), what, args, worker).await
+}
+
+/// Starts calls at random moments, `rate` a second on average, and waits for all answers.
+///
+/// A latency counts from the planned arrival, so a stall shows in every call that it delays. It includes up to a
+/// millisecond by which the timer is late.
+pub(super) async fn open_loop<F>(what: &str, args: &LoadArgs, rate: u32, call: impl Fn() -> F) -> Measured
+where
+    F: Future<Output = Result<(), String>> + Send + 'static,
+{
+    // All loads of one rate arrive alike.
+    let mut chance = Seed::from_number(rate.into()).stream(0);
+    let mean_gap = Duration::from_secs(1) / rate;
+    let time = Duration::from_secs(args.seconds);
+    let began = Instant::now();
+    let mut arrival = began;
+    let mut calls = JoinSet::new();
+    while arrival < began + time {
+        sleep_until(arrival).await;
+        // Boxed, so that a finished task keeps only its result.
+        let answer = Box::pin(call());
+        calls.spawn(async move { answer.await.map(|()| arrival.elapsed()) });
+        arrival += random_gap(&mut chance, mean_gap);
+    }
+    let mut tally = Tally::default();
+    for outcome in calls.join_all().await {
+        tally.note(outcome);
+    }
+    tally.measured(what, args.clients, began.elapsed().max(time))
 }
 
 /// Starts a thread for the users. They must be faster than the node, or the measurement includes its idle
@@ -337,6 +373,19 @@ mod tests {
         assert!(ops > 0, "{ops} {errors}");
         assert_eq!(errors, 0, "{ops} {errors}");
         assert!(u128::from(max_us) < late.as_micros(), "{max_us}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn arrivals_go_on_during_a_stall_and_each_counts_its_wait() {
+        let args = LoadArgs { clients: 1, seconds: 4, size: 1 };
+        let stall_ends = Instant::now() + Duration::from_secs(3);
+        let call = || async move {
+            sleep_until(stall_ends).await;
+            Ok(())
+        };
+        let measured = open_loop("stall", &args, 1_000, call).await;
+        assert!((3_700..4_300).contains(&measured.ops), "{measured:?}");
+        assert!((850_000..1_150_000).contains(&measured.p50_us), "{measured:?}");
     }
 
     fn measured(ops_per_second: f64, p99_us: u64) -> Measured {

@@ -25,7 +25,6 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::money::Money;
 use clap::Args;
 use payment::reconcile::report::Verdict;
-use queue::api::Queue;
 use serde::Serialize;
 use shell::cluster_dir::ports::Ports;
 use shell::cluster_dir::{self, Shape};
@@ -37,7 +36,7 @@ use world::text::grouped;
 use world::{NodeId, ZoneId};
 
 use super::fill;
-use super::stage::{Setting, Stage, on_shaped_stage};
+use super::stage::{Setting, Stage, await_settlement, on_shaped_stage};
 use super::users::{Users, open};
 use crate::dev::layout::DevDir;
 use crate::dev::process::{peak_resident_bytes, processor_time};
@@ -51,8 +50,6 @@ const IDLE: Duration = Duration::from_secs(5);
 const SHAKES_PER_PACKET: u64 = 2;
 /// Packets a second that one connection can win and open while opens are slow.
 const PACKETS_PER_CONNECTION: u64 = 4;
-const SETTLED_WITHIN: Duration = Duration::from_secs(120);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
 pub struct ScaleArgs {
@@ -95,6 +92,10 @@ struct Run {
     shakes: u64,
     opened: u64,
     opened_percent: f64,
+    opens_per_call: f64,
+    opens_per_entry: f64,
+    /// Processor time of all storage nodes for one packet, in all their roles.
+    storage_us_per_packet: f64,
     roles: Vec<RoleCost>,
 }
 
@@ -184,8 +185,9 @@ async fn measure(stage: &Stage, nodes: u8, args: &ScaleArgs) -> Result<Run> {
     sleep_until(stage.slot_begins).await;
     let before = Reading::of(&pids)?;
     let crowd = play_crowd(stage, args).await?;
-    await_settlement(stage).await?;
+    await_settlement(&clients::queue(cluster, &stage.connected.net, None)?).await?;
     let after = Reading::of(&pids)?;
+    let work = stage.queue_work().await?;
     let opened = crowd.opened.load(Ordering::Relaxed);
     check_books(stage, opened).await?;
 
@@ -207,6 +209,9 @@ async fn measure(stage: &Stage, nodes: u8, args: &ScaleArgs) -> Result<Run> {
             peak_bytes: peaks.into_iter().max().unwrap_or(0),
         })
     };
+    let roles = by_roles.into_iter().map(cost).collect::<Result<Vec<RoleCost>>>()?;
+    let storage = roles.iter().filter(|cost| cost.roles.contains(&Voter));
+    let storage_us_per_packet = storage.map(|cost| cost.us_per_packet).sum();
     let packets = args.rate * args.seconds;
     Ok(Run {
         nodes,
@@ -215,7 +220,10 @@ async fn measure(stage: &Stage, nodes: u8, args: &ScaleArgs) -> Result<Run> {
         shakes: crowd.shakes.load(Ordering::Relaxed),
         opened,
         opened_percent: 100.0 * opened as f64 / packets as f64,
-        roles: by_roles.into_iter().map(cost).collect::<Result<_>>()?,
+        opens_per_call: opened as f64 / work.enqueue_calls.max(1) as f64,
+        opens_per_entry: opened as f64 / work.entries.max(1) as f64,
+        storage_us_per_packet,
+        roles,
     })
 }
 
@@ -273,18 +281,6 @@ impl Crowd {
     }
 }
 
-async fn await_settlement(stage: &Stage) -> Result<()> {
-    let queue = clients::queue(&stage.connected.cluster, &stage.connected.net, None)?;
-    let began = Instant::now();
-    while !queue.stats().await.is_ok_and(|stats| stats.accepted == stats.acked) {
-        ErrorKind::Unavailable.unless(began.elapsed() < SETTLED_WITHIN, || {
-            "the opens are not settled; see the nodes' logs".to_owned()
-        })?;
-        sleep(LOOK_EVERY).await;
-    }
-    Ok(())
-}
-
 async fn check_books(stage: &Stage, opened: u64) -> Result<()> {
     sleep(fill::JOURNALLED_WITHIN).await;
     let report = Money::connect(&stage.connected, &stage.build).await?.reconcile(&stage.connected).await?;
@@ -311,8 +307,13 @@ fn show(runs: &[Run]) -> String {
             ]
         };
         let heads = ["roles", "nodes", "core each, idle", "in the slot", "all, for a packet", "peak memory"];
+        let batches = format!(
+            "an enqueue call holds {:.1} opens, and an entry {:.1}; the storage nodes take {:.0} us for a packet",
+            run.opens_per_call, run.opens_per_entry, run.storage_us_per_packet
+        );
         format!(
-            "{} nodes, of which {} a zone store data: {} of {} packets were opened ({:.1} %), and the books agree\n{}",
+            "{} nodes, of which {} a zone store data: {} of {} packets were opened ({:.1} %), and the books agree\n\
+             {}\n{batches}",
             run.nodes,
             run.storage_nodes_per_zone,
             grouped(run.opened),

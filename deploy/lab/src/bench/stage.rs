@@ -12,8 +12,10 @@ use admin::api::{EventRequest, Step};
 use admin::cluster::moves;
 use admin::config::Node;
 use admin::connection::Connected;
-use admin::error::Result;
+use admin::error::{ErrorKind, Result};
 use admin::event::distribute::BuildDir;
+use judge::metrics::QueueWork;
+use queue::api::Queue;
 use shell::cluster_dir::{ClusterDir, Purpose, Shape};
 use tokio::time::Instant;
 use world::Clock;
@@ -33,6 +35,8 @@ const SCRIPT: &str = include_str!("../../../events/capacity/script.toml");
 /// Usual length of the slot. Packets can be opened long after it.
 pub(super) const SLOT: Duration = Duration::from_secs(60);
 const PLACED_WITHIN: Duration = Duration::from_secs(60);
+const SETTLED_WITHIN: Duration = Duration::from_secs(120);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Time within which a change of the rules is in force at all nodes.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
 
@@ -133,6 +137,18 @@ async fn play_in<T>(
     workspace.host(Box::pin(played)).await
 }
 
+/// Waits until every accepted open is settled.
+pub(super) async fn await_settlement(queue: &dyn Queue) -> Result<()> {
+    let began = Instant::now();
+    while !queue.stats().await.is_ok_and(|stats| stats.accepted == stats.acked) {
+        ErrorKind::Unavailable.unless(began.elapsed() < SETTLED_WITHIN, || {
+            "the opens are not settled; see the nodes' logs".to_owned()
+        })?;
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    Ok(())
+}
+
 impl Stage {
     async fn raise(workspace: &Workspace, setting: Setting) -> Result<Stage> {
         let Setting { slot, quota_per_s, insecure, named, lead, is_paced, .. } = setting;
@@ -176,6 +192,11 @@ impl Stage {
     /// Returns the processor time that all nodes have taken.
     pub fn processor_time(&self) -> Result<Duration> {
         self.pids.iter().map(|pid| processor_time(*pid)).sum()
+    }
+
+    /// Reads what the queue has done since the nodes started.
+    pub async fn queue_work(&self) -> Result<QueueWork> {
+        QueueWork::read(&self.connected.net, &self.connected.cluster.nodes).await
     }
 
     /// Returns a client with a connection of its own to one node.

@@ -112,7 +112,7 @@ pub(crate) fn choose_ports(nodes: usize, base_port: Option<u16>) -> Result<u16> 
 }
 
 /// Finds free ports for this many nodes below the ephemeral range, so that no outgoing connection takes one meanwhile.
-pub(crate) fn free_ports(nodes: usize) -> Result<u16> {
+fn free_ports(nodes: usize) -> Result<u16> {
     let ports = PORTS_PER_NODE * u16::try_from(nodes).expect("a cluster has fewer than 1,000 nodes");
     let is_free = |base: u16| (base..base + ports).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
     let found = (7_000..28_000).step_by(usize::from(ports)).find(|base| is_free(*base));

@@ -5,17 +5,27 @@ use crate::inputs::parse;
 use crate::tests::{BUDGET, SCRIPT};
 
 /// Two zones of one node each may be busy for 14 seconds a second.
-const COSTS: Costs =
-    Costs { processors: 10, shake_ns: 10_000, connect_ns: 30_000, open_ns: 1_000_000, settle_ns: 400_000 };
+const COSTS: Costs = Costs {
+    processors: 10,
+    shake_ns: 10_000,
+    connect_ns: 30_000,
+    open_ns: 1_000_000,
+    entry_ns: 0,
+    settle_ns: 400_000,
+};
 
-/// Slots of 1,000 seconds, with pauses of 100.
 fn sized(users: u64, packets: &[u64]) -> Result<Proposal, String> {
+    sized_by(&COSTS, users, packets)
+}
+
+/// Sizes slots of 1,000 seconds, with pauses of 100.
+fn sized_by(costs: &Costs, users: u64, packets: &[u64]) -> Result<Proposal, String> {
     let slots = (0..).zip(packets).map(|(number, packets)| {
         let start_ms = UnixMs(1_000_000_000 + number * 1_100_000);
         let end_ms = UnixMs(start_ms.0 + 1_000_000);
         SlotLoad { id: format!("rain-{number}"), start_ms, end_ms, packets: *packets }
     });
-    propose(&slots.collect::<Vec<_>>(), Crowd { users, interval_ms: 1_000, users_per_node: u64::MAX }, &COSTS)
+    propose(&slots.collect::<Vec<_>>(), Crowd { users, interval_ms: 1_000, users_per_node: u64::MAX }, costs)
 }
 
 #[test]
@@ -34,6 +44,27 @@ fn a_cluster_is_as_large_as_its_crowd_and_its_packets_need() {
     check(1_000, &[0, 8_100_000], [1, 4_996, 2, 1], "opens", &[(0, 0), (9_000, 1)]);
     // One storage node has no time for these.
     check(1_000_000, &[10_000_000], [2, 3_215, 2, 1], "opens", &[(11_112, 1)]);
+}
+
+#[test]
+fn the_opens_of_a_tick_share_an_entry_until_it_is_full() {
+    let costs = Costs { open_ns: 50_000, entry_ns: 1_024_000, ..COSTS };
+    let entries_per_s = 2 * TICKS_PER_S;
+    assert_eq!(costs.open_ns_at(1, 2), 50_000 + 1_024_000);
+    assert_eq!(costs.open_ns_at(8 * entries_per_s, 2), 50_000 + 128_000);
+    assert_eq!(costs.open_ns_at(4_096 * entries_per_s, 2), 50_000 + 4_000);
+}
+
+#[test]
+fn storage_nodes_have_time_for_the_entries_of_all_proposed_partitions() {
+    // The packets take 140 seconds a second, and each partition's entries one more.
+    let costs = Costs { entry_ns: narrow(SECOND_NS) / TICKS_PER_S, ..COSTS };
+    let storage = |costs: &Costs| {
+        let found = sized_by(costs, 1, &[90_000_000]).expect("it can be handed out");
+        (found.storage_nodes_per_zone, found.queue_partitions)
+    };
+    assert_eq!(storage(&COSTS), (10, 20));
+    assert_eq!(storage(&costs), (12, 24));
 }
 
 #[test]
