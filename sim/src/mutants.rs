@@ -156,6 +156,7 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
             Preset::new(EVENT, &[(Class::NodesDown, 1)], |knobs| knobs.topology = Topology::uniform(2))
         }
         M::AllowanceIgnored | M::AllowanceNotCountersigned => Preset::new(EVENT, &[], give_allowances),
+        M::RangeAckedPastFailure => Preset::new(QUEUE, &[], as_drawn),
         M::EnqueueBeforeSync => Preset::new(QUEUE, &[(Class::Amnesia, 6)], as_drawn),
         M::RefundOverlooksBatch => Preset::week(&[AddNode, WinHalf, Straggle]),
         M::BacklogIgnored => Preset::new(EVENT, &[], crowd_in_b),

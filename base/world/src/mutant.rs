@@ -70,6 +70,8 @@ mutants! {
     LeaseNotFenced = "lease-not-fenced",
     /// A message delivered too often vanishes instead of becoming a dead letter.
     DeadLetterDropped = "dead-letter-dropped",
+    /// An ack of a range of messages includes those in it that have failed.
+    RangeAckedPastFailure = "range-acked-past-failure",
     /// A settled message is acked before its row is written.
     AckBeforeRow = "ack-before-row",
     /// A node claims whole files as soon as they may be due, without demand.
