@@ -29,8 +29,8 @@ use replica::machine::{At, Machine, Txn};
 use world::mutant::{Mutant, armed};
 
 use self::acks::RangeWriter;
+pub(crate) use self::batches::BatchCache;
 use self::batches::Batches;
-pub(crate) use self::batches::LiveReader;
 use self::page::Page;
 use crate::api::NewMessage;
 use crate::backlog::{Backlog, Header};
@@ -143,14 +143,25 @@ impl QueueMachine {
         Ok(verdict(view, message)?.err())
     }
 
-    pub(crate) fn reader<'a>(&'a self, view: &'a dyn View) -> LiveReader<'a> {
-        self.batches.reader(view)
+    /// Reads a message that is in the backlog.
+    pub(crate) fn live(
+        &self,
+        view: &dyn View,
+        seq: u64,
+        cache: &mut BatchCache,
+    ) -> Result<Queued, EngineError> {
+        self.batches.read(view, seq, cache)
     }
 
     /// Returns a message that is live or dead; `None` once it is acked.
-    pub(crate) fn unsettled(&self, view: &dyn View, seq: u64) -> Result<Option<Queued>, EngineError> {
+    pub(crate) fn unsettled(
+        &self,
+        view: &dyn View,
+        seq: u64,
+        cache: &mut BatchCache,
+    ) -> Result<Option<Queued>, EngineError> {
         if self.backlog.get(seq).is_some() {
-            return self.reader(view).read(seq).map(Some);
+            return self.live(view, seq, cache).map(Some);
         }
         let key = table::dead_key(seq);
         view.get(&key)?.map(|letter| table::read_message(&key, letter)).transpose()
@@ -164,9 +175,9 @@ impl QueueMachine {
         most: u32,
     ) -> Result<Vec<Queued>, EngineError> {
         let mut page = Page::new(most);
-        let mut reader = self.reader(view);
+        let mut cache = BatchCache::default();
         for seq in self.backlog.numbers_from(from) {
-            page.push(reader.read(seq)?);
+            page.push(self.live(view, seq, &mut cache)?);
             if page.is_full() {
                 break;
             }
@@ -231,7 +242,8 @@ impl QueueMachine {
             }
             Change::Ack(acks) => self.ack_all(txn, at, &acks.receipts),
             Change::GiveBack(back) => {
-                back.returns.into_iter().map(|back| self.give_back(txn, at, back)).collect()
+                let mut cache = BatchCache::default();
+                back.returns.into_iter().map(|back| self.give_back(txn, at, back, &mut cache)).collect()
             }
         };
         Ok(Kind::Settled(Settled { done: done? }))
@@ -342,12 +354,18 @@ impl QueueMachine {
     }
 
     /// Returns whether the message went back or to the dead letters under this lease.
-    fn give_back(&mut self, txn: &mut Txn<'_>, at: At, back: Return) -> Result<bool, EngineError> {
+    fn give_back(
+        &mut self,
+        txn: &mut Txn<'_>,
+        at: At,
+        back: Return,
+        cache: &mut BatchCache,
+    ) -> Result<bool, EngineError> {
         let receipt = back.receipt.unwrap_or_default();
         if !self.is_live(&receipt) || !receipt.lease_id().is_under(epoch_of(at)) {
             return Ok(false);
         }
-        let message = Queued { attempts: back.attempts, ..self.reader(txn).read(receipt.seq)? };
+        let message = Queued { attempts: back.attempts, ..self.live(txn, receipt.seq, cache)? };
         self.remove_live(txn, message.seq);
         if back.dead {
             self.tally.dead += 1;

@@ -32,7 +32,7 @@ use crate::api::{Delivery, QueueError, Stats};
 use crate::lease::{Granted, LeaseTable, Moment};
 pub use crate::limits::PartitionConfig;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_LEN_MAX, PAUSE_MS_MAX, WAIT_MS_MAX, check_lease, check_time};
-use crate::machine::{LiveReader, QueueMachine};
+use crate::machine::{BatchCache, QueueMachine};
 use crate::receipt::{LeadershipEpoch, Receipt};
 use crate::wire::pb::command::Change;
 use crate::wire::pb::reply::Kind;
@@ -187,24 +187,21 @@ impl Partition {
                 self.leases_refused.fetch_add(1, Ordering::Relaxed);
                 PartitionError::TooManyLeases(full.to_string())
             })?;
-            let mut reader = machine.reader(view);
-            let deliveries =
-                granted.iter().map(|granted| self.deliver(&mut reader, granted, consumer)).collect();
+            let mut cache = BatchCache::default();
+            let deliver = |granted: &Granted| {
+                let message = machine.live(view, granted.seq, &mut cache);
+                message.map(|message| self.deliver(message, granted, consumer))
+            };
+            let deliveries = granted.iter().map(deliver).collect();
             Ok((granted, deliveries))
         })
     }
 
-    fn deliver(
-        &self,
-        reader: &mut LiveReader<'_>,
-        granted: &Granted,
-        consumer: &str,
-    ) -> Result<Delivery, EngineError> {
+    fn deliver(&self, message: Delivery, granted: &Granted, consumer: &str) -> Delivery {
         let Granted { seq, lease, attempts, .. } = *granted;
-        let message = reader.read(seq)?;
         let dedup_id = message.dedup_id.clone();
         let receipt = Receipt { partition: self.number, seq, lease: Some(lease), dedup_id };
-        Ok(Delivery { receipt: receipt.seal(&self.key, consumer), attempts, ..message })
+        Delivery { receipt: receipt.seal(&self.key, consumer), attempts, ..message }
     }
 
     /// Returns some messages, or dead letters, in order of acceptance. Leases nothing.
@@ -370,6 +367,7 @@ fn traced(
     let known = route.known_after(view, &request.route, &request.after)?;
     let mut reply = TraceReply { counts, messages: Vec::new(), more: known.len() == BATCH_LEN_MAX };
     let mut bytes = 0;
+    let mut cache = BatchCache::default();
     for Known { seq, dedup_id } in known {
         if BATCH_BYTES_MAX <= bytes {
             reply.more = true;
@@ -377,7 +375,7 @@ fn traced(
         }
         let mut body = None;
         let mut dead = None;
-        if let Some(message) = machine.unsettled(view, seq)? {
+        if let Some(message) = machine.unsettled(view, seq, &mut cache)? {
             bytes += message.body.len();
             dead = (message.dead_ms > 0).then_some(message.reason);
             body = Some(message.body);

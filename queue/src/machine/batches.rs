@@ -58,13 +58,19 @@ impl Batches {
             let first = table::read_number(key)?;
             let messages = read_batch(Bytes::copy_from_slice(stored))?;
             let holds = remainders.remove(&first).unwrap_or_else(|| vec![true; messages.len()]);
+            if holds.len() != messages.len() {
+                return Err(stray_remainder(first));
+            }
             for (seq, _) in (first..u64::MAX).zip(&holds).filter(|(_, is_held)| **is_held) {
                 visit(&decode_message(first, &messages, seq)?)?;
             }
             batches.holds.insert(first, holds);
             Ok(true)
         })?;
-        Ok(batches)
+        match remainders.pop_first() {
+            Some((first, _)) => Err(stray_remainder(first)),
+            None => Ok(batches),
+        }
     }
 
     /// Adds the message that was accepted last.
@@ -106,8 +112,26 @@ impl Batches {
         }
     }
 
-    pub(super) fn reader<'a>(&'a self, view: &'a dyn View) -> LiveReader<'a> {
-        LiveReader { batches: self, view, first: None, messages: Vec::new() }
+    /// Reads a live message, from its batch or from its own record.
+    pub(super) fn read(
+        &self,
+        view: &dyn View,
+        seq: u64,
+        cache: &mut BatchCache,
+    ) -> Result<Queued, EngineError> {
+        let Some(first) = self.holder_of(seq) else {
+            let key = table::live_key(seq);
+            let stored = view.get(&key)?.ok_or_else(|| missing(seq))?;
+            return table::read_message(&key, stored);
+        };
+        if let Some(open) = self.open.as_ref().filter(|open| open.first == first) {
+            return decode_message(first, &open.messages, seq);
+        }
+        if cache.first != Some(first) {
+            let stored = view.get(&table::batch_key(first))?.ok_or_else(|| missing(seq))?;
+            *cache = BatchCache { first: Some(first), messages: read_batch(stored)? };
+        }
+        decode_message(first, &cache.messages, seq)
     }
 
     fn write_open(&mut self, txn: &mut Txn<'_>) {
@@ -122,33 +146,11 @@ impl Batches {
     }
 }
 
-/// A reader of live messages, in a batch or not. Consecutive reads from one batch share a lookup.
-pub(crate) struct LiveReader<'a> {
-    batches: &'a Batches,
-    view: &'a dyn View,
-    /// The batch that was read last, and its messages.
+/// The batch that a call has read last, so that consecutive messages share one lookup.
+#[derive(Default)]
+pub(crate) struct BatchCache {
     first: Option<u64>,
     messages: Vec<Bytes>,
-}
-
-impl LiveReader<'_> {
-    /// Reads a message that is in the backlog.
-    pub(crate) fn read(&mut self, seq: u64) -> Result<Queued, EngineError> {
-        let Some(first) = self.batches.holder_of(seq) else {
-            let key = table::live_key(seq);
-            let stored = self.view.get(&key)?.ok_or_else(|| missing(seq))?;
-            return table::read_message(&key, stored);
-        };
-        if let Some(open) = self.batches.open.as_ref().filter(|open| open.first == first) {
-            return decode_message(first, &open.messages, seq);
-        }
-        if self.first != Some(first) {
-            let stored = self.view.get(&table::batch_key(first))?.ok_or_else(|| missing(seq))?;
-            self.messages = read_batch(stored)?;
-            self.first = Some(first);
-        }
-        decode_message(first, &self.messages, seq)
-    }
 }
 
 fn place_of(first: u64, seq: u64) -> usize {
@@ -170,4 +172,8 @@ fn decode_message(first: u64, messages: &[Bytes], seq: u64) -> Result<Queued, En
 
 fn missing(seq: u64) -> EngineError {
     EngineError::Corrupt(format!("queued message {seq} is live, but is not stored in its place"))
+}
+
+fn stray_remainder(first: u64) -> EngineError {
+    EngineError::Corrupt(format!("the remainder from queued message {first} on matches no batch"))
 }

@@ -219,10 +219,11 @@ fn check_equal(model: &Model, machine: &QueueMachine, view: &MemoryView) {
         .heads()
         .map(|(due_ms, seq)| (due_ms, seq, machine.backlog().get(seq).expect("a head is live").attempts));
     assert_eq!(heads.collect::<Vec<_>>(), model.heads());
+    let mut cache = BatchCache::default();
     for (seq, Offered { message, place }) in (1u64..).zip(&model.messages) {
         let acked = if let Place::Acked { lease } = place { Some(*lease) } else { None };
         assert_eq!(QueueMachine::acked_under(view, seq), Ok(acked));
-        let kept = machine.unsettled(view, seq).expect("healthy").map(|kept| kept.body);
+        let kept = machine.unsettled(view, seq, &mut cache).expect("healthy").map(|kept| kept.body);
         assert_eq!(kept, acked.is_none().then(|| message.body.clone()));
     }
     ROUTES.iter().for_each(|route| check_route(model, view, route));

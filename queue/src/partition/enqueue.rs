@@ -30,8 +30,9 @@ use super::{
 };
 use crate::api::NewMessage;
 use crate::limits::{check_message, message_bytes};
+use crate::machine::BatchCache;
 use crate::wire::pb::enqueue_result::Outcome;
-use crate::wire::pb::{Accepted, EnqueueReply, EnqueueRequest, EnqueueResult};
+use crate::wire::pb::{Accepted, EnqueueReply, EnqueueRequest, EnqueueResult, Queued};
 use crate::wire::unavailable;
 
 impl Partition {
@@ -135,10 +136,13 @@ impl Partition {
     fn add_bodies(&self, results: &mut [EnqueueResult]) {
         if results.iter().any(|result| matches!(result.outcome, Some(Outcome::Duplicate(_)))) {
             self.look(|machine, view| {
+                let mut cache = BatchCache::default();
                 let mut left_bytes = BATCH_BYTES_MAX;
                 for result in results {
                     let Some(Outcome::Duplicate(duplicate)) = &mut result.outcome else { continue };
-                    match body(machine, view, duplicate.seq, &mut left_bytes) {
+                    let message =
+                        machine.unsettled(view, duplicate.seq, &mut cache).map_err(QueueError::from);
+                    match message.and_then(|message| body(message, &mut left_bytes)) {
                         Ok(body) => duplicate.body = body,
                         Err(error) => result.outcome = Some(failed(error)),
                     }
@@ -150,13 +154,8 @@ impl Partition {
 
 /// Returns what a message carried, until it is acked. Bodies of other sizes may have been enqueued under these
 /// ids before, so the answer is bounded here.
-fn body(
-    machine: &QueueMachine,
-    view: &dyn View,
-    seq: u64,
-    left_bytes: &mut usize,
-) -> Result<Option<Bytes>, QueueError> {
-    let Some(message) = machine.unsettled(view, seq)? else { return Ok(None) };
+fn body(message: Option<Queued>, left_bytes: &mut usize) -> Result<Option<Bytes>, QueueError> {
+    let Some(message) = message else { return Ok(None) };
     if *left_bytes == 0 {
         return Err(unavailable("the answer would carry too many bodies"));
     }

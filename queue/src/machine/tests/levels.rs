@@ -143,7 +143,9 @@ fn check_alike(old: &Member, new: &Member) {
     assert_eq!(old.live(), new.live());
     for seq in 0..=old.machine.tally().accepted + 1 {
         assert_eq!(QueueMachine::acked_under(&old.view, seq), QueueMachine::acked_under(&new.view, seq));
-        assert_eq!(old.machine.unsettled(&old.view, seq), new.machine.unsettled(&new.view, seq));
+        let unsettled =
+            |member: &Member| member.machine.unsettled(&member.view, seq, &mut BatchCache::default());
+        assert_eq!(unsettled(old), unsettled(new));
     }
     for name in ROUTES {
         let route = Route::read(&old.view, name).expect("healthy");
