@@ -43,13 +43,13 @@ impl FirstRecords {
         }
         tokio::join!(
             self.register_name_key(&*kv, &others.connected),
-            PURSES.register(&*kv, &others.connected),
-            EDITIONS.register(&*kv, &others.connected),
-            VIEW_SUMS.register(&*kv, &others.connected),
-            CORRECTIONS.register(&*kv, &others.connected),
-            CAMPAIGNS.register(&*kv, &others.connected),
-            BATCHES.register(&*kv, &others.connected),
-            MOVES.register(&*kv, &others.connected)
+            PURSES.register(&*kv, &others.connected, &others.nodes),
+            EDITIONS.register(&*kv, &others.connected, &others.nodes),
+            VIEW_SUMS.register(&*kv, &others.connected, &others.nodes),
+            CORRECTIONS.register(&*kv, &others.connected, &others.nodes),
+            CAMPAIGNS.register(&*kv, &others.connected, &others.nodes),
+            BATCHES.register(&*kv, &others.connected, &others.nodes),
+            MOVES.register(&*kv, &others.connected, &others.nodes)
         );
     }
 

@@ -7,10 +7,12 @@
 //! Invariant: a check fails before every node has made that report, and while one reports otherwise.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use access::records;
 use admin::api::NodeReport;
+use admin::cluster::nodes::NODES_KEY;
 use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, Result};
@@ -18,6 +20,8 @@ use kvsvr::api::{ControlOp, Kv};
 use serde::Serialize;
 use ticket::control::FORMAT;
 use world::NodeId;
+
+use super::node_list::NodeList;
 
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
@@ -79,6 +83,12 @@ pub(crate) const BATCHES: Feature = Feature {
 /// Each node's word on whether it knows a feature; `None` if it does not answer.
 pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
 
+/// The answers of the nodes that the cluster had at one revision of its record of nodes.
+struct Survey {
+    answers: Answers,
+    nodes_revision: Option<i64>,
+}
+
 #[derive(Serialize)]
 struct Record {
     format: u32,
@@ -98,10 +108,17 @@ impl Feature {
         reports.map(|(node, report)| (node, report.as_ref().ok().map(self.is_known))).collect()
     }
 
+    /// Asks the nodes that the cluster has now. `cluster.toml`, which `of_file` knows, may lack some.
+    async fn survey(&self, kv: &dyn Kv, of_file: &Connected, nodes: &NodeList) -> Result<Survey> {
+        let (changes, nodes_revision) = nodes.read(kv).await?;
+        let connected = Connected::without_token(changes.apply(&of_file.cluster), Arc::clone(&of_file.net));
+        Ok(Survey { answers: self.ask(&connected).await, nodes_revision })
+    }
+
     /// Returns once the cluster has the record, whichever node wrote it.
-    pub async fn register(&self, kv: &dyn Kv, connected: &Connected) {
+    pub async fn register(&self, kv: &dyn Kv, of_file: &Connected, nodes: &NodeList) {
         loop {
-            match self.record_if_all_know(kv, self.ask(connected)).await {
+            match self.record_if_all_know(kv, self.survey(kv, of_file, nodes)).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(error) => tracing::info!(%error, record = self.key, "cannot record an upgrade; retrying"),
@@ -111,15 +128,22 @@ impl Feature {
     }
 
     /// Returns true if the cluster has the record now. The nodes are asked only if it had none.
-    async fn record_if_all_know(&self, kv: &dyn Kv, answers: impl Future<Output = Answers>) -> Result<bool> {
+    async fn record_if_all_know(
+        &self,
+        kv: &dyn Kv,
+        survey: impl Future<Output = Result<Survey>>,
+    ) -> Result<bool> {
         if self.is_recorded(kv).await? {
             return Ok(true);
         }
-        if answers.await.values().any(|knows| *knows != Some(true)) {
+        let Survey { answers, nodes_revision } = survey.await?;
+        if answers.values().any(|knows| *knows != Some(true)) {
             return Ok(false);
         }
-        records::write(kv, vec![records::unchanged(self.key, None)], vec![self.put()]).await?;
-        Ok(true)
+        let unchanged =
+            vec![records::unchanged(self.key, None), records::unchanged(NODES_KEY, nodes_revision)];
+        records::write(kv, unchanged, vec![self.put()]).await?;
+        self.is_recorded(kv).await
     }
 
     pub async fn is_recorded(&self, kv: &dyn Kv) -> Result<bool> {
@@ -149,8 +173,6 @@ impl Feature {
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
     use kvsvr::testing::LocalKv;
 
     use super::*;
@@ -160,16 +182,27 @@ mod tests {
         nodes.into_iter().zip([Some(true), Some(true), third]).collect()
     }
 
+    async fn survey(third: Option<bool>) -> Result<Survey> {
+        Ok(Survey { answers: with_third(third), nodes_revision: None })
+    }
+
+    #[tokio::test]
+    async fn a_node_that_was_added_during_the_survey_holds_up_a_feature() {
+        let kv = LocalKv::new(1);
+        kv.txn(Vec::new(), vec![records::put(NODES_KEY, &Record { format: FORMAT })]).await.expect("written");
+        assert!(!BATCHES.record_if_all_know(&kv, survey(Some(true))).await.expect("read"));
+    }
+
     #[tokio::test]
     async fn a_silent_node_holds_up_a_feature_only_until_it_has_once_reported_that_it_knows_it() {
         let kv = LocalKv::new(1);
         for third in [None, Some(false)] {
-            assert!(!PURSES.record_if_all_know(&kv, ready(with_third(third))).await.expect("read"));
+            assert!(!PURSES.record_if_all_know(&kv, survey(third)).await.expect("read"));
         }
         let refusal = PURSES.check(&kv, &with_third(None), "payouts").await.expect_err("c1 never reported");
         assert!(refusal.message.contains("without payouts: c1."), "{refusal}");
 
-        assert!(PURSES.record_if_all_know(&kv, ready(with_third(Some(true)))).await.expect("written"));
+        assert!(PURSES.record_if_all_know(&kv, survey(Some(true))).await.expect("written"));
         PURSES.check(&kv, &with_third(None), "payouts").await.expect("c1 has reported");
         EDITIONS.check(&kv, &with_third(None), "amendments").await.expect_err("it reported only purses");
     }
