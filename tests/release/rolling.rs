@@ -30,7 +30,9 @@ const OPENS_PER_STEP: usize = 2;
 const OUTCOME_UNKNOWN: i32 = 12;
 /// Opens that must wait in the queue's old tables when the last node is upgraded.
 const BACKLOG_MIN: u64 = 20;
-const BATCHES_BEGIN: &str = "the partition stores batches from now on";
+/// A leader's log lines after it has proposed batches. The second also stands for an unknown outcome.
+const BATCHES_BEGIN: [&str; 2] =
+    ["the partition stores batches from now on", "raising the level of queue partition"];
 const PAYOUT: &str = "\n[payout]\nbackend = \"file\"\n";
 const RELEASE: &str = "reconcile run --build BUILD --release --accept incomplete --reason upgraded -o json";
 
@@ -135,7 +137,8 @@ impl Upgrade {
 
     fn partitions_with_batches(&self) -> usize {
         let log = |node: &str| fs::read_to_string(Path::new(self.cluster.dir()).join(node).join("log"));
-        NODES.iter().map(|node| log(node).expect("a log").matches(BATCHES_BEGIN).count()).sum()
+        let logs = NODES.map(|node| log(node).expect("a log")).concat();
+        BATCHES_BEGIN.iter().map(|line| logs.matches(line).count()).sum()
     }
 
     /// Upgrades the last node while opens wait in the queue's old tables, and restarts another while both the old
