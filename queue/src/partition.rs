@@ -23,7 +23,7 @@ use prost::Message;
 use replica::codec::store;
 use replica::engine::{EngineError, View};
 use replica::error::{ProposeError, ReadError};
-use replica::member::MemberOf;
+use replica::member::{MemberOf, Paced};
 use tokio::time::Instant;
 use world::net::Source;
 use world::{Clock, UnixMs};
@@ -297,7 +297,10 @@ impl Partition {
     async fn propose(&self, change: Change) -> Result<Kind, PartitionError> {
         let command = Command { change: Some(change) };
         let proposed = match &command.change {
-            Some(Change::Enqueue(request)) => self.log.propose_paced(store(&command), request.messages.len()),
+            Some(Change::Enqueue(request)) => {
+                let batch = Paced { messages: request.messages.len(), on_tick: request.on_tick };
+                self.log.propose_paced(store(&command), batch)
+            }
             _ => self.log.propose(store(&command)),
         };
         let reply = proposed.await.map_err(|error| match error {

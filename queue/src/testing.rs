@@ -97,7 +97,7 @@ impl Queue for LocalQueue {
         let partitions = u32::try_from(self.partitions.len()).expect("partitions are numbered by u32");
         for message in messages {
             let partition = partition_of(&message.route, partitions);
-            let request = EnqueueRequest { partition, messages: vec![message], partitions };
+            let request = EnqueueRequest { partition, messages: vec![message], partitions, on_tick: false };
             let reply = self.partitions[partition as usize].enqueue(request).await;
             answers.push(match reply {
                 Ok(mut reply) => reply.results.pop().expect("one answer for one message").into(),

@@ -37,7 +37,7 @@ use crate::limits::LEADER_LOST_AFTER;
 use crate::link::Links;
 use crate::log::BootstrapVote;
 use crate::machine::Machine;
-use crate::member::{Member, MemberOf};
+use crate::member::{Member, MemberOf, Paced};
 use crate::member_id::{MemberId, node_of};
 use crate::members;
 use crate::state::{State, StateStore};
@@ -243,8 +243,8 @@ impl Member for Group {
         self.submit(command, Urgency::Prompt).await
     }
 
-    async fn propose_paced(&self, command: Bytes, messages: usize) -> Result<Bytes, ProposeError> {
-        self.submit(command, Urgency::Paced { messages }).await
+    async fn propose_paced(&self, command: Bytes, batch: Paced) -> Result<Bytes, ProposeError> {
+        self.submit(command, Urgency::Paced(batch)).await
     }
 
     async fn read_barrier(&self) -> Result<(), ReadError> {

@@ -16,14 +16,22 @@ use crate::machine::Machine;
 use crate::members;
 use crate::status::Standing;
 
+/// The batch that a paced command carries.
+#[derive(Clone, Copy, Debug)]
+pub struct Paced {
+    pub messages: usize,
+    /// True if it left its sender on a tick.
+    pub on_tick: bool,
+}
+
 #[async_trait]
 pub trait Member: Send + Sync + 'static {
     /// Replicates and applies a command, and returns the machine's reply.
     async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError>;
 
-    /// Works like [`Member::propose`], for a command that carries so many messages and may wait a tick to share
-    /// its entry with others ([`world::rhythm`]).
-    async fn propose_paced(&self, command: Bytes, _messages: usize) -> Result<Bytes, ProposeError> {
+    /// Works like [`Member::propose`], for a command that may wait a tick to share its entry with others
+    /// ([`world::rhythm`]).
+    async fn propose_paced(&self, command: Bytes, _batch: Paced) -> Result<Bytes, ProposeError> {
         self.propose(command).await
     }
 

@@ -32,6 +32,7 @@ pub struct Rhythm {
     waiting: usize,
     /// Time at which the first of the waiting callers joined.
     waiting_since: Option<Instant>,
+    awaits_tick: bool,
     under_way: usize,
     idle_from: Instant,
     crowd: Peak,
@@ -41,7 +42,15 @@ impl Rhythm {
     /// Creates an idle stage whose ticks count from `origin`.
     pub fn new(origin: Instant) -> Rhythm {
         let crowd = Peak { current: 0, previous: 0, since: origin };
-        Rhythm { origin, waiting: 0, waiting_since: None, under_way: 0, idle_from: origin, crowd }
+        Rhythm {
+            origin,
+            waiting: 0,
+            waiting_since: None,
+            awaits_tick: false,
+            under_way: 0,
+            idle_from: origin,
+            crowd,
+        }
     }
 
     /// Adds a caller to the next batch.
@@ -51,11 +60,17 @@ impl Rhythm {
         self.crowd.note(self.waiting + self.under_way, now);
     }
 
+    /// Notes that a caller of the next batch has a tick of its own. Such callers come one after the other, so those
+    /// who are present at once are not all of them.
+    pub fn await_tick(&mut self) {
+        self.awaits_tick = true;
+    }
+
     /// Returns the time at which the next batch must leave; `None` if it is empty.
     pub fn due(&self) -> Option<Instant> {
         let since = self.waiting_since?;
         let was_idle = self.idle_from <= since;
-        let has_everybody = self.crowd.most() <= self.waiting;
+        let has_everybody = !self.awaits_tick && self.crowd.most() <= self.waiting;
         Some(if was_idle || has_everybody { since } else { next_beat(self.origin, TICK, since) })
     }
 
@@ -64,6 +79,7 @@ impl Rhythm {
         if self.waiting_since.take().is_some() {
             self.idle_from = now + TICK;
         }
+        self.awaits_tick = false;
         self.under_way += self.waiting;
         std::mem::take(&mut self.waiting)
     }
@@ -139,6 +155,20 @@ mod tests {
         rhythm.leave(later);
         rhythm.join(later + MS);
         assert_eq!(rhythm.due(), Some(origin + 2 * TICK));
+    }
+
+    #[test]
+    fn callers_with_ticks_of_their_own_share_a_batch_although_they_never_met() {
+        let origin = Instant::now();
+        let mut rhythm = Rhythm::new(origin);
+        rhythm.join(origin);
+        rhythm.leave(origin);
+        rhythm.answered(1);
+        for phase in [7 * MS, 14 * MS] {
+            rhythm.join(origin + phase);
+            rhythm.await_tick();
+            assert_eq!(rhythm.due(), Some(origin + TICK));
+        }
     }
 
     #[test]

@@ -5,12 +5,15 @@
 //! the client, which is therefore woken for a batch and not for each message.
 //!
 //! Invariants: the messages of one `enqueue` are sent in order, and a batch of them is sent only after the earlier
-//! ones were accepted. So a key keeps its order whatever fails. A message whose caller has given up is not sent.
+//! ones were accepted. So a key keeps its order whatever fails. A message whose caller gives up before its batch
+//! leaves is not sent.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -53,6 +56,8 @@ struct Lane {
     bytes: usize,
     /// Number of units at the front whose time has come. They wait only for a call to end.
     released: usize,
+    /// True if a tick released the last of them.
+    on_tick: bool,
     calls: usize,
 }
 
@@ -157,12 +162,12 @@ impl ProducerBatcher {
         let due = if lane.is_full() { now } else { waiting.rhythm.due().unwrap_or(now) };
         if waiting.timer.is_none_or(|timer| due < timer) {
             waiting.timer = Some(due);
-            self.runtime.spawn(Arc::clone(self).release_at(due));
+            self.runtime.spawn(Arc::clone(self).release_at(due, now < due));
         }
         Ok(())
     }
 
-    async fn release_at(self: Arc<Self>, due: Instant) {
+    async fn release_at(self: Arc<Self>, due: Instant, on_tick: bool) {
         // Even a sleep into the past lasts until the timer's next millisecond.
         if Instant::now() < due {
             sleep_until(due).await;
@@ -174,25 +179,30 @@ impl ProducerBatcher {
         waiting.rhythm.leave(Instant::now());
         for (partition, lane) in (0..).zip(&mut waiting.lanes) {
             lane.released = lane.units.len();
+            lane.on_tick = on_tick;
             self.begin_calls(partition, lane);
         }
     }
 
     fn begin_calls(self: &Arc<Self>, partition: u32, lane: &mut Lane) {
         while let Some(units) = lane.begin_call() {
-            self.runtime.spawn(Arc::clone(self).call(partition, units));
+            self.runtime.spawn(Arc::clone(self).call(partition, units, lane.on_tick));
         }
     }
 
-    async fn call(self: Arc<Self>, partition: u32, mut units: Vec<Unit>) {
+    async fn call(self: Arc<Self>, partition: u32, mut units: Vec<Unit>, on_tick: bool) {
         let callers = units.len();
-        let deadline = units[0].joined + ANSWER_WITHIN;
         units.retain(|unit| !unit.answer.is_closed());
+        let Some(oldest) = units.first() else { return self.end_call(partition, callers) };
+        let deadline = oldest.joined + ANSWER_WITHIN;
         let lens: Vec<usize> = units.iter().map(|unit| unit.messages.len()).collect();
         let messages = units.iter_mut().flat_map(|unit| unit.messages.drain(..)).collect();
-        let mut results = self.carry(partition, messages, deadline).await.into_iter();
+        let request = pb::EnqueueRequest { partition, messages, partitions: self.partitions, on_tick };
+        // A local partition's code runs in this task, and its panic must not block the lane.
+        let carried = AssertUnwindSafe(self.carry(request, deadline)).catch_unwind().await;
         // Before the answers, or a caller who returns at once would be counted twice.
         self.end_call(partition, callers);
+        let Ok(mut results) = carried.map(Vec::into_iter) else { return };
         for (len, unit) in lens.into_iter().zip(units) {
             // A caller that does not listen any more has given up on the outcome.
             let _ = unit.answer.send(results.by_ref().take(len).collect());
@@ -207,17 +217,13 @@ impl ProducerBatcher {
         self.begin_calls(partition, lane);
     }
 
-    async fn carry(&self, partition: u32, messages: Vec<NewMessage>, deadline: Instant) -> Results {
-        let count = messages.len();
-        if count == 0 {
-            return Vec::new();
-        }
-        let request = pb::EnqueueRequest { partition, messages, partitions: self.partitions };
+    async fn carry(&self, request: pb::EnqueueRequest, deadline: Instant) -> Results {
+        let count = request.messages.len();
         let usual = terms(Effect::Idempotent);
         // Not patient: past the high-water mark the caller must hear it.
         let terms = Terms { patient: false, deadline: usual.deadline.min(deadline), ..usual };
         let attempt = |node, patience| self.transport.enqueue(node, &request, patience);
-        match self.members.leaders.call(partition, terms, attempt).await {
+        match self.members.leaders.call(request.partition, terms, attempt).await {
             Ok(answer) => of_each(count, answer.reply.results.into_iter().map(Into::into).collect()),
             Err(error) => vec![Err(error.into()); count],
         }

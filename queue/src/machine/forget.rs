@@ -100,7 +100,12 @@ mod tests {
             let route = Bytes::from(route.to_owned());
             let key = route.clone();
             let messages = vec![NewMessage { route, key, dedup_id: dedup_id.clone(), ..Default::default() }];
-            self.apply(Change::Enqueue(EnqueueRequest { partition: 0, messages, partitions: 1 }));
+            self.apply(Change::Enqueue(EnqueueRequest {
+                partition: 0,
+                messages,
+                partitions: 1,
+                on_tick: false,
+            }));
             let seq = table::read_tally(self.0.view()).expect("a tally").accepted;
             let epoch = LeadershipEpoch { term: 1, node: "a1".parse().expect("a node") };
             Receipt { partition: 0, seq, lease: Some(LeaseId::of(epoch, seq)), dedup_id }

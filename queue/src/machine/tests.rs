@@ -47,7 +47,7 @@ fn receipt(seq: u64, dedup_id: Bytes, lease: LeaseId) -> Receipt {
 }
 
 fn enqueue(messages: Vec<NewMessage>) -> Change {
-    Change::Enqueue(EnqueueRequest { partition: 0, messages, partitions: 1 })
+    Change::Enqueue(EnqueueRequest { partition: 0, messages, partitions: 1, on_tick: false })
 }
 
 fn ack(receipts: Vec<Receipt>) -> Change {
@@ -376,7 +376,7 @@ fn a_sender_that_counts_other_partitions_is_refused() {
     let route = message(1, 1, 0).route;
     let mut refused = |partition, partitions, dedup| {
         let messages = vec![message(1, dedup, 0)];
-        let change = Change::Enqueue(EnqueueRequest { partition, messages, partitions });
+        let change = Change::Enqueue(EnqueueRequest { partition, messages, partitions, on_tick: false });
         let reply = view.apply(&mut machine, at(1, 1), &bytes_of(change)).expect("apply");
         matches!(reply_of(reply), Kind::Refused(_))
     };

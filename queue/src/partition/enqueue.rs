@@ -183,7 +183,8 @@ mod tests {
         let messages = vec![NewMessage { route, key, dedup_id, ..NewMessage::default() }];
         let fits = |count: &u32| crate::partitioner::partition_of(&messages[0].route, *count) == 0;
         for (partitions, is_taken) in [((2..).find(fits).expect("some number"), false), (1, true)] {
-            let request = EnqueueRequest { partition: 0, messages: messages.clone(), partitions };
+            let request =
+                EnqueueRequest { partition: 0, messages: messages.clone(), partitions, on_tick: false };
             assert_eq!(queue.partitions[0].enqueue(request).await.is_ok(), is_taken);
         }
     }

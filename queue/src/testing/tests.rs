@@ -463,7 +463,7 @@ async fn a_message_that_changes_nothing_needs_no_entry_of_the_log() {
     queue.groups[0].fail_proposals(0);
     assert_eq!(ack(&queue, &take(&queue, 1).await[0]).await, Ok(()));
     let messages = vec![own("2"), message("user", "3"), own("1"), message("", "4")];
-    let request = EnqueueRequest { partition: 0, messages, partitions: 1 };
+    let request = EnqueueRequest { partition: 0, messages, partitions: 1, on_tick: false };
     let reply = queue.partitions()[0].enqueue(request).await.expect("it leads");
     let answers: Vec<Result<Enqueued, QueueError>> = reply.results.into_iter().map(Into::into).collect();
     assert!(matches!(answers[0], Err(QueueError::Capped(_))), "{answers:?}");

@@ -32,7 +32,7 @@ use crate::limits::{
     BACKLOG_BYTES_MAX, BACKLOG_COMMANDS_MAX, FILL_WITHIN, GATHER_YIELDS_IN_VAIN_MAX, GATHER_YIELDS_MAX,
     PROPOSAL_BYTES_MAX, PROPOSAL_COMMANDS_MAX, PROPOSALS_IN_FLIGHT_MAX,
 };
-use crate::member::Member;
+use crate::member::{Member, Paced};
 use crate::member_id::node_of;
 use crate::state::Check;
 use crate::types::TypeConfig;
@@ -44,7 +44,7 @@ type Caller = oneshot::Sender<Outcome>;
 #[derive(Clone, Copy)]
 pub(crate) enum Urgency {
     Prompt,
-    Paced { messages: usize },
+    Paced(Paced),
 }
 
 pub(crate) struct Batcher {
@@ -98,10 +98,13 @@ impl Batcher {
     fn push(&self, command: Bytes, urgency: Urgency, caller: Caller) -> Result<Place, Full> {
         let mut backlog = self.backlog.lock();
         let place = backlog.push(command, caller)?;
-        if let Urgency::Paced { messages } = urgency {
+        if let Urgency::Paced(Paced { messages, on_tick }) = urgency {
             let mut pace = self.pace.lock();
             pace.rhythm.join(Instant::now());
             pace.messages += messages;
+            if on_tick {
+                pace.rhythm.await_tick();
+            }
         }
         Ok(place)
     }
@@ -289,9 +292,10 @@ mod tests {
         let now = Instant::now();
         let batcher = Batcher::new(now);
         let push = |urgency| batcher.push(Bytes::new(), urgency, oneshot::channel().0).expect("room");
+        let paced = |messages| Urgency::Paced(Paced { messages, on_tick: false });
         push(Urgency::Prompt);
         assert_eq!((batcher.paced_for(now), batcher.next_entry_by(now)), (None, None));
-        push(Urgency::Paced { messages: 1 });
+        push(paced(1));
         assert_eq!(batcher.paced_for(now), Some(now), "the path was idle");
         assert_eq!(batcher.take().1, 1);
         assert_eq!(batcher.next_entry_by(now), Some(now + 2 * TICK));
@@ -299,9 +303,9 @@ mod tests {
         push(Urgency::Prompt);
         assert_eq!(batcher.paced_for(now), Some(now + TICK));
         assert_eq!(batcher.paced_for(now + TICK), None, "no entry came to ride in");
-        push(Urgency::Paced { messages: FULL - 1 });
+        push(paced(FULL - 1));
         assert_eq!(batcher.paced_for(now), Some(now + TICK));
-        push(Urgency::Paced { messages: 1 });
+        push(paced(1));
         assert_eq!(batcher.paced_for(now), Some(now));
     }
 

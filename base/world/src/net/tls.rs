@@ -257,6 +257,11 @@ impl Tls {
         self.revoked.store(Arc::new(certificates));
     }
 
+    /// Returns true if the current certificate is among the revoked ones.
+    pub fn is_revoked(&self) -> bool {
+        self.revoked.load().contains(&self.keys().own.fingerprint)
+    }
+
     /// Returns true if a peer has rejected the current certificate as revoked. One peer may be wrong.
     pub fn is_called_revoked(&self) -> bool {
         let own = self.keys().own.fingerprint;

@@ -49,7 +49,7 @@ impl OwnPartitions {
         let Some(tls) = &self.tls else { return self.is_opener };
         let subject = tls.certificate().subject(&self.cluster);
         let has_role = subject.is_some_and(|subject| check_call(PortKind::Peers, ENQUEUE, &subject).is_ok());
-        has_role && !tls.is_called_revoked()
+        has_role && !tls.is_revoked()
     }
 }
 

@@ -262,7 +262,12 @@ mod tests {
         let member = MemberId { node: b1(), disk: DiskNo::new(1).expect("a number") };
         let enqueue = |txn: &mut Txn<'_>| {
             let Some(partitions) = routed_by else { return Ok(()) };
-            let change = Change::Enqueue(EnqueueRequest { partition: 0, messages: Vec::new(), partitions });
+            let change = Change::Enqueue(EnqueueRequest {
+                partition: 0,
+                messages: Vec::new(),
+                partitions,
+                on_tick: false,
+            });
             let command = replica::codec::store(&Command { change: Some(change) });
             let at = At { index: 1, term: 1, leader: b1(), now: UnixMs(1) };
             QueueMachine::new().apply(txn, at, &command).map(drop).map_err(Into::into)

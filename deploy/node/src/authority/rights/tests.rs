@@ -94,7 +94,7 @@ fn nothing_more_is_preloaded_of_a_build_that_is_loaded() {
 /// Said apart from the table: which calls each role may make, of those that a thief wants.
 #[test]
 fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
-    let wanted: [(&str, &str, &[NodeRole]); 10] = [
+    let wanted: [(&str, &str, &[NodeRole]); 11] = [
         ("Producers/Enqueue", "hongbao.queue.v1", &[Opener]),
         ("Queue/Enqueue", "hongbao.queue.v1", &[Opener]),
         ("Queue/Lease", "hongbao.queue.v1", &[Settler]),
