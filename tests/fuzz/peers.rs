@@ -23,19 +23,25 @@ use queue::testing::LocalQueue;
 use replica::codec::store;
 use replica::machine::Machine;
 use replica::testing::{LocalMachine, read_as_any_message};
+use tokio::sync::watch;
 use tonic::service::Routes;
 use world::UnixMs;
 use world::clock::ManualClock;
 use world::mux::Calls;
+use world::net::directory::Held;
 
 static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| port::methods(&["kvsvr/proto", "queue/proto"]));
 
 fuzz_target!(|body: &[u8]| {
     let calls = Calls::decode(body).unwrap_or_default().calls;
+    let stop = watch::Sender::new(false);
     port::call(&calls, &METHODS, async || {
         let clock = Arc::new(ManualClock::at(UnixMs(1)));
         let queue = LocalQueue::with_config(1, clock.clone(), PartitionConfig::default());
-        Service::add_to(lone_server(clock).peer_routes(Routes::default()), queue.partitions().to_vec())
+        let partitions = Held::all_of(queue.partitions().to_vec());
+        let routes = lone_server(clock).peer_routes(Routes::default());
+        let routes = Service::add_held(routes, Arc::clone(&partitions));
+        Service::add_streams(routes, partitions, stop.subscribe())
     });
     let mut control = LocalMachine::new(ControlMachine(node::authority::journal::SYSTEM));
     let mut data = LocalMachine::new(DataMachine { procedure: BOOKS, group: 0, groups: 1 });

@@ -63,3 +63,61 @@ impl LocalPartitions for OwnPartitions {
         queue::service::enqueue(&self.partitions, request).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use admin::security::pki::Authority;
+    use tempfile::TempDir;
+    use world::disk::RealDisk;
+    use world::subject::Subject;
+
+    use super::*;
+
+    const CLUSTER: &str = "gala";
+
+    fn a1() -> NodeId {
+        "a1".parse().expect("a node")
+    }
+
+    fn certified_as(role: NodeRole) -> (Arc<Tls>, TempDir) {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let authority = Authority::create(&dir.path().join("ca"), CLUSTER).expect("an authority");
+        let subject = Subject::Node { zone: a1().zone(), node: a1(), roles: [role].into() };
+        let issued = authority.issue(&subject, &[], 1).expect("issued");
+        issued.install(dir.path(), "a1", &authority.certificate_pem()).expect("written");
+        let tls = Tls::load(Arc::new(RealDisk), dir.path(), "a1", CLUSTER, false).expect("sound files");
+        (tls, dir)
+    }
+
+    /// Returns the partitions of a node that is configured as an opener.
+    fn of_opener(tls: Option<Arc<Tls>>) -> OwnPartitions {
+        let partitions = Held::all_of(Vec::new());
+        OwnPartitions { node: a1(), is_opener: true, cluster: CLUSTER.to_owned(), tls, partitions }
+    }
+
+    #[test]
+    fn an_opener_takes_the_shortcut_until_its_certificate_is_revoked() {
+        let (tls, _dir) = certified_as(NodeRole::Opener);
+        let own = of_opener(Some(Arc::clone(&tls)));
+        assert!(own.serves(a1()));
+        tls.revoke([tls.certificate().fingerprint].into());
+        assert!(!own.serves(a1()));
+    }
+
+    #[test]
+    fn a_configured_role_does_not_replace_that_of_the_certificate() {
+        let (tls, _dir) = certified_as(NodeRole::Voter);
+        assert!(!of_opener(Some(tls)).serves(a1()));
+    }
+
+    #[test]
+    fn without_tls_the_configured_role_decides() {
+        assert!(of_opener(None).serves(a1()));
+        assert!(!OwnPartitions { is_opener: false, ..of_opener(None) }.serves(a1()));
+    }
+
+    #[test]
+    fn a_call_to_another_node_takes_no_shortcut() {
+        assert!(!of_opener(None).serves("b1".parse().expect("a node")));
+    }
+}
