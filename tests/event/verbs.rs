@@ -91,6 +91,13 @@ fn dry_runs_refusals_and_repeats_change_nothing() {
     }
     desk.types(&format!("{FINISH} --dry-run")).says(0, &["NOT OVER: first, second"]);
     assert_eq!(desk.names(), ["build", "build-2", "build-3", "gala.csv", "gala.toml"]);
+    let build = desk.file("build");
+    let offline = |verb: &str| run(Command::new(program()).args(["plan", verb, path(&build)]));
+    let shown = offline("show").expect(0);
+    assert!(shown.err.contains(&format!("`hongbao plan show {}-3`", path(&build))), "{}", shown.err);
+    offline("diff").says(0, &["Sponsor 3"]);
+    let outdated = desk.types("deploy amend --build build-2 --dry-run").expect(0);
+    assert!(outdated.err.contains("`hongbao plan diff build-3`"), "{}", outdated.err);
 
     let won = desk.win(1);
     for _ in 0..2 {

@@ -103,7 +103,10 @@ impl Target {
             (Some(file), _) => file,
             (None, Some(dir)) => own(&ClusterDir::load(&dir)?),
             (None, None) => {
-                return Err(OpError::new(ErrorKind::Invalid, "no signing key was given: add --key FILE"));
+                return Err(OpError::new(
+                    ErrorKind::Invalid,
+                    "no signing key was given: name its file with --key",
+                ));
             }
         };
         SigningKey::load(&RealDisk, &file).context(ErrorKind::Denied, "reading the key")
@@ -154,6 +157,12 @@ pub fn announce(named: &Path, used: BuildDir) -> BuildDir {
         hint::name_build(&used.path);
     }
     used
+}
+
+/// Warns that a command keeps to a replaced directory, and suggests these `words` with the newest one.
+pub fn suggest_newest(words: &str, newest: &BuildDir) {
+    let dir = hint::quoted(&newest.path);
+    eprintln!("hongbao: warning: this plan was amended. For the one in force, run `hongbao {words} {dir}`");
 }
 
 #[derive(Debug, Args)]

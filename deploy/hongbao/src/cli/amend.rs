@@ -19,7 +19,7 @@ use admin::money::Money;
 use clap::Args;
 use plan::{AmendOptions, AmendSummary};
 use shell::hint::quoted;
-use shell::options::{Place, Why, newest};
+use shell::options::{Place, Why, newest, suggest_newest};
 use shell::output::{Format, print};
 use shell::planner::RequestedChanges;
 use shell::{instant, planner};
@@ -165,6 +165,12 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
     let (mut event, _) = admin::event::active(&connected).await?;
     let request =
         AmendRequest { undo: args.undo, dry_run: args.dry_run, ..AmendRequest::new(&build, &event)? };
+    // The named directory is kept, or else a repeated `--undo` would take back a second amendment.
+    if let Ok(in_force) = build.successor(&event)
+        && in_force.digest != build.digest
+    {
+        suggest_newest(if args.undo { "deploy amend --undo --build" } else { "plan diff" }, &in_force);
+    }
     // A script that repeats an amendment and its withdrawal finds both done.
     let is_repeated = is_reinstated && event.steering.withdrawn.contains(&request.amendment);
     let request = AmendRequest { undo: args.undo || (is_repeated && !request.is_done(&event)), ..request };

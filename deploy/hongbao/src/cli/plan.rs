@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::text::local_time;
+use admin::text::{local_time, shell_word};
 use clap::{Args, Subcommand};
 use lab::bench::capacity::{self, Figures};
 use plan::{
@@ -15,7 +15,7 @@ use plan::{
     Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
-use shell::options::logged_successor;
+use shell::options::{logged_successor, suggest_newest};
 use shell::output::{Format, print, table};
 use shell::planner::{build, built, only_scheme, verified, verify, warned};
 use ticket::campaign::TaxRate;
@@ -161,14 +161,7 @@ impl Inputs {
 /// Runs `plan`. Exits with 2 for invalid input, 4 if the output exists, 7 if no cluster could serve the
 /// event, and 8 if verification fails.
 pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
-    if let PlanCommand::Show { dir, .. } = &command
-        && let Some(newest) = logged_successor(dir)
-    {
-        eprintln!(
-            "hongbao: warning: this plan was amended; the one in force is in {}",
-            newest.path.display()
-        );
-    }
+    warn_if_amended(&command);
     match command {
         PlanCommand::Init(args) => plan_init::run(args, format),
         PlanCommand::Check { inputs, backend } => check(&inputs, &backend, format),
@@ -196,6 +189,26 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
         }
         PlanCommand::Terms(args) => html::terms::run(&args, format),
         PlanCommand::Capacity(args) => propose(args, format).await,
+    }
+}
+
+/// Suggests the same command for the plan in force. The named directory is kept, because audits and scripts read
+/// earlier editions too.
+fn warn_if_amended(command: &PlanCommand) {
+    let (dir, words) = match command {
+        PlanCommand::Show { dir, compare: Some(scheme), .. } => {
+            (dir, format!("show --html --compare {}", shell_word(scheme)))
+        }
+        PlanCommand::Show { dir, html: true, .. } => (dir, "show --html".to_owned()),
+        PlanCommand::Show { dir, page: true, .. } => (dir, "show --page".to_owned()),
+        PlanCommand::Show { dir, batches: true, .. } => (dir, "show --batches".to_owned()),
+        PlanCommand::Show { dir, .. } => (dir, "show".to_owned()),
+        PlanCommand::Verify { dir, full: true, .. } => (dir, "verify --full".to_owned()),
+        PlanCommand::Verify { dir, .. } => (dir, "verify".to_owned()),
+        _ => return,
+    };
+    if let Some(newest) = logged_successor(dir) {
+        suggest_newest(&format!("plan {words}"), &newest);
     }
 }
 

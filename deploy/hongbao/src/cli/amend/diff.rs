@@ -9,6 +9,7 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::event::amend::words;
 use admin::event::distribute::BuildDir;
 use serde::Serialize;
+use shell::options::{announce, logged_successor, suggest_newest};
 use shell::output::{Format, print, table};
 use ticket::amendment::{AmendmentId, Changes, Packets};
 use ticket::digest::Digest;
@@ -33,7 +34,17 @@ struct Diff {
 
 /// Shows the newest amendment in `dir` or, given `from`, the difference between two editions.
 pub fn run(from: Option<&Path>, dir: &Path, format: Format) -> Result<()> {
-    let build = BuildDir::load(Arc::new(RealDisk), dir)?;
+    let mut build = BuildDir::load(Arc::new(RealDisk), dir)?;
+    if from.is_none()
+        && let Some(newest) = logged_successor(dir)
+    {
+        // An original has no changes of its own to show.
+        if build.manifest.amendments.is_empty() {
+            build = announce(dir, newest);
+        } else {
+            suggest_newest("plan diff", &newest);
+        }
+    }
     let manifest = &build.manifest;
     let changes = match from {
         Some(from) => {
