@@ -98,7 +98,7 @@ fn push_names_missing_nodes_and_a_node_with_a_needed_copy_cannot_leave() {
     cluster.add_node("a2");
     let build = cluster.build("gala", &["--nodes-per-zone", "2"]);
     cluster.types("deploy keys --build BUILD", &build).expect(0);
-    cluster.types("deploy push --build BUILD", &build).says(7, &["b2, c2", "hongbao node add"]);
+    cluster.types("deploy push --build BUILD", &build).says(7, &["b2, c2", "`node add`"]);
     cluster.add_node("b2");
     cluster.add_node("c2");
     cluster.begin(&build, 600);

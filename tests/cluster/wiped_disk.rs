@@ -59,7 +59,7 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
 
     let status = cluster.run("status");
     assert!(status.out.contains("c1: it waits for an operator to admit its disk"), "{}", status.out);
-    assert!(status.out.contains("hongbao kv member replace c1 --reason WHY"), "{}", status.out);
+    assert!(status.out.contains("hongbao kv member replace c1 --reason 'new disk'"), "{}", status.out);
     status.says(10, &["not serving: c1"]);
     await_advice(&cluster, "hongbao kv member replace c1 --reason 'new disk'");
     cluster

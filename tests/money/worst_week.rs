@@ -182,7 +182,7 @@ fn after_a_restore_from_before_the_amendment_each_wallet_is_right_to_the_fen() {
     week.restore();
     week.deploy("gala");
     week.deploy("amended");
-    week.ada("resume --event gala --yes").says(7, &["hongbao money catch-up"]);
+    week.ada("resume --event gala --yes").says(7, &["`money catch-up", "as --build"]);
     let catch_up = "money catch-up --build HOME/amended --yes";
     week.agreed(catch_up).says(7, &["another copy", "--with"]);
     let account = week.agreed(&format!("{catch_up} --with HOME/elsewhere/amended -o json")).expect(0).json();

@@ -226,7 +226,7 @@ fn a_restore_from_before_or_amid_the_payments_pays_nobody_twice() {
     let restored = payouts(&new);
     assert_eq!(restored["paused"]["by"], "restore");
     assert_eq!(restored["sending_fen"], won["1"], "the books have forgotten that payment");
-    new.run("payout resume --yes").says(7, &["hongbao money catch-up"]);
+    new.run("payout resume --yes").says(7, &["`money catch-up", "as --build"]);
     // A copy collects this cluster's journals, which the next one could not verify.
     let copy = Path::new(new.dir()).join("gala");
     tests::run(std::process::Command::new("cp").arg("-a").arg(&build).arg(&copy)).expect(0);

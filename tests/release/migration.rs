@@ -127,7 +127,7 @@ fn a_cluster_that_was_killed_in_mid_event_ends_as_it_did_under_the_old_program()
 
     let letters = done(&cluster, "queue peek --dead -o json", &build).to_string();
     assert!(letters.contains("the consumer gave up"), "{letters}");
-    cluster.run("queue redrive").says(7, &["`hongbao queue purge"]);
+    cluster.run("queue redrive").says(7, &["`queue purge", "your reason as --reason"]);
     done(&cluster, "queue purge --yes --reason stray -o json", &build);
     done(&cluster, &format!("{RECONCILE} --credit"), &build);
     done(&cluster, "refund run --build BUILD --yes -o json", &build);

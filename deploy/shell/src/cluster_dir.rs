@@ -55,7 +55,7 @@ pub const CERTIFICATE_DAYS: u32 = 365;
 const PAYOUT_EXAMPLE: &str = r#"
 # Without [payout], winners are credited in the books and nobody is paid. To pay them, give one node in each zone
 # the role payer beside its others: roles = ["voter", "control", "access", "opener", "settler", "payer"]
-# Then fill in this table, and run `hongbao tls issue`, `hongbao payout check --payee TEST_USER` and
+# Then fill in this table, and run `hongbao tls issue`, `payout check` with a test user as --payee, and
 # `hongbao cluster bundle`. Only the payers' bundles get the files that it names.
 #
 # [payout]

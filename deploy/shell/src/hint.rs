@@ -3,20 +3,24 @@
 //! Libraries and nodes suggest a command in backticks, and know neither the caller's cluster nor the build
 //! directory. This adds both from the running command's own options.
 //!
-//! Invariant: a suggestion changes only if the result is a valid command line, apart from values that the
-//! reader has to choose.
+//! Invariant: a suggestion that still begins with `hongbao` is a whole command line. One that lacks a value loses
+//! that word, and is followed by what the reader has to add. Text that is no command stays as it is.
+
+mod values;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 pub use admin::text::quoted;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
+use self::values::{NAMED_ONLY, PLACEHOLDERS, Source};
+
 const OPENING: &str = "`hongbao ";
-/// Commands that another person runs, in another shell.
-const OF_OTHERS: [&str; 2] = ["approve", "approvals"];
+/// The command that another person runs, in another shell.
+const OF_OTHERS: &str = "approve";
 /// Commands that are given the next event's build, and whose messages may be about the previous event.
 const BEFORE_AN_EVENT: [&str; 3] = ["activate", "launch", "doctor"];
 /// Words after a suggestion by which its message names another build than the caller's.
@@ -24,7 +28,7 @@ const ANOTHER_BUILD: [&str; 2] = [" with the directory", " for "];
 
 static RUNNING: Mutex<Option<Invocation>> = Mutex::new(None);
 
-/// The running command's cluster and build directory.
+/// The running command's cluster, build directory and archive.
 #[derive(Clone)]
 pub struct Invocation {
     program: fn() -> Command,
@@ -32,6 +36,7 @@ pub struct Invocation {
     /// The option that names the cluster, and its value.
     cluster: Option<(&'static str, PathBuf)>,
     build: Option<PathBuf>,
+    archive: Option<PathBuf>,
 }
 
 impl Invocation {
@@ -49,7 +54,13 @@ impl Invocation {
             (matches.value_source(id) == Some(ValueSource::CommandLine)).then(|| PathBuf::from(value))
         };
         let cluster = ["dir", "cluster"].into_iter().find_map(|long| Some((long, typed(long)?)));
-        Invocation { program, verb: command.get_name().to_owned(), cluster, build: typed("build") }
+        Invocation {
+            program,
+            verb: command.get_name().to_owned(),
+            cluster,
+            build: typed("build"),
+            archive: typed("archive"),
+        }
     }
 
     /// Makes this the invocation that [`complete`] uses.
@@ -66,49 +77,105 @@ impl Invocation {
         {
             let means_another = ANOTHER_BUILD.iter().any(|words| after.starts_with(words))
                 && !after.starts_with(" for details");
-            let line = self.complete_line(line, means_another).unwrap_or_else(|| line.to_owned());
-            completed.push_str(&format!("{before}{OPENING}{line}`"));
+            let suggestion = self.complete_line(line, means_another);
+            completed.push_str(before);
+            completed.push_str(&suggestion.unwrap_or_else(|| format!("{OPENING}{line}`")));
             rest = after;
         }
         completed + rest
     }
 
+    /// Returns what replaces a suggestion and its backticks.
     fn complete_line(&self, line: &str, means_another: bool) -> Option<String> {
-        let line = line.replace(" --build DIR", " --build=DIR");
-        let mut words = split_words(&line);
-        // With `--newest` the caller vouches for a directory, and so has to choose it.
-        if OF_OTHERS.contains(&words[0]) || words.contains(&"--newest") {
+        if NAMED_ONLY.contains(&line) {
+            return Some(format!("`{line}`"));
+        }
+        let (words, mut missing) = without_placeholders(line);
+        if *words.first()? == OF_OTHERS {
             return None;
         }
-        let has_placeholder = words.extract_if(.., |word| *word == "--build=DIR").count() > 0;
         let program = (self.program)();
-        let command =
-            words.iter().fold(&program, |command, word| command.find_subcommand(word).unwrap_or(command));
-        let mut added = Vec::new();
-        let needs_build = has_placeholder || option(command, "build").is_some_and(Arg::is_required_set);
-        if needs_build && !words.contains(&"--build") {
-            if means_another {
-                return None;
+        let cluster = self.cluster_for(&program, &words);
+        let given = words.iter().map(|word| (*word).to_owned());
+        let target = cluster.map(|(long, path)| format!("--{long}={}", path.display()));
+        for argument in missing_arguments(program, given.chain(target))? {
+            if !missing.contains(&argument) {
+                missing.push(argument);
             }
-            let may_mean_another = BEFORE_AN_EVENT.contains(&self.verb.as_str()) && words[0] != "deploy";
-            added.push(("build", self.build.as_ref().filter(|build| build.is_dir() && !may_mean_another)?));
         }
-        let names_cluster = words.contains(&"--dir") || words.contains(&"--cluster");
-        if let Some((long, path)) = &self.cluster
-            && !names_cluster
-            && option(command, long).is_some()
-        {
-            added.push((*long, path));
+        let mut command = words.join(" ");
+        let mut wanted = Vec::new();
+        for argument in &missing {
+            let (source, description) = values::find(line, argument)?;
+            let value = match source {
+                Source::Build => self.build_for(&words).filter(|_| !means_another).map(quoted),
+                Source::Archive => self.archive.as_deref().map(quoted),
+                Source::Proposal(value) => Some(value.to_owned()),
+                Source::Reader => None,
+            };
+            match (value, argument.starts_with("--")) {
+                (Some(value), true) => command.push_str(&format!(" {argument} {value}")),
+                (Some(value), false) => command.push_str(&format!(" {value}")),
+                (None, true) => wanted.push(format!("{description} as {argument}")),
+                (None, false) => wanted.push(description.to_owned()),
+            }
         }
-        let given = ["hongbao"].iter().chain(&words).map(|word| (*word).to_owned());
-        let options = added.iter().map(|(long, path)| format!("--{long}={}", path.display()));
-        let parsed = program.try_get_matches_from(given.chain(options));
-        if parsed.is_err_and(|error| error.kind() != ErrorKind::ValueValidation) {
+        command.extend(cluster.map(|(long, path)| format!(" --{long} {}", quoted(path))));
+        if wanted.is_empty() {
+            return Some(format!("{OPENING}{command}`"));
+        }
+        Some(format!("`{command}` (add {})", wanted.join(", and ")))
+    }
+
+    /// Returns the option that names the caller's cluster, if the suggested command takes it and lacks it.
+    fn cluster_for(&self, program: &Command, words: &[&str]) -> Option<&(&'static str, PathBuf)> {
+        // A node's cluster.toml names the node's credentials. Only `migrate` runs with those.
+        let runs_elsewhere = self.verb == "serve" && words[0] != "migrate";
+        if runs_elsewhere || words.contains(&"--dir") || words.contains(&"--cluster") {
             return None;
         }
-        let options: Vec<String> =
-            added.iter().map(|(long, path)| format!(" --{long} {}", quoted(path))).collect();
-        Some(words.join(" ") + &options.concat())
+        let command =
+            words.iter().fold(program, |command, word| command.find_subcommand(word).unwrap_or(command));
+        self.cluster.as_ref().filter(|(long, _)| option(command, long).is_some())
+    }
+
+    /// Returns the caller's build directory, unless the suggested command may need another.
+    fn build_for(&self, words: &[&str]) -> Option<&Path> {
+        let may_mean_another = BEFORE_AN_EVENT.contains(&self.verb.as_str()) && words[0] != "deploy";
+        // With `--newest` the caller vouches for a directory, and so has to choose it.
+        if may_mean_another || words.contains(&"--newest") {
+            return None;
+        }
+        self.build.as_deref().filter(|build| build.is_dir())
+    }
+}
+
+/// Returns the words of a suggestion without its placeholders, and the options that lost their values.
+fn without_placeholders(line: &str) -> (Vec<&str>, Vec<String>) {
+    let mut words: Vec<&str> = Vec::new();
+    let mut options = Vec::new();
+    for word in split_words(line) {
+        if PLACEHOLDERS.contains(&word) {
+            options.extend(words.pop_if(|previous| previous.starts_with("--")).map(str::to_owned));
+        } else {
+            words.push(word);
+        }
+    }
+    (words, options)
+}
+
+/// Names the required arguments that a command lacks, such as `--build` or `NODE`. `None` if it is no command.
+fn missing_arguments(program: Command, words: impl Iterator<Item = String>) -> Option<Vec<String>> {
+    let parsed = program.try_get_matches_from(std::iter::once("hongbao".to_owned()).chain(words));
+    let Err(error) = parsed else { return Some(Vec::new()) };
+    match (error.kind(), error.get(ContextKind::InvalidArg)) {
+        (ErrorKind::MissingRequiredArgument, Some(ContextValue::Strings(usages))) => usages
+            .iter()
+            .map(|usage| usage.trim_start_matches('<').split([' ', '>', '[']).next().map(str::to_owned))
+            .collect(),
+        // The words still have their quotes, which a value's parser may reject.
+        (ErrorKind::ValueValidation, _) => Some(Vec::new()),
+        _ => None,
     }
 }
 
@@ -118,6 +185,9 @@ fn option<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
 
 /// Completes the suggestions in a message. The rows of a table keep their width and their users' text.
 pub fn complete(text: &str) -> String {
+    if !text.contains(OPENING) {
+        return text.to_owned();
+    }
     let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let Some(running) = running else { return text.to_owned() };
     let completed =

@@ -23,6 +23,20 @@ pub fn write_error(text: &str) {
     let _ = io::stderr().write_all(crate::hint::complete(text).as_bytes());
 }
 
+/// Standard error for the logger, which writes each record in one call.
+pub struct LogWriter;
+
+impl Write for LogWriter {
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        write_error(&String::from_utf8_lossy(record));
+        Ok(record.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Writes to standard output. Any failure but a closed pipe, such as a full disk, is an error.
 pub fn write_output(bytes: &[u8]) -> io::Result<()> {
     let mut output = io::stdout().lock();

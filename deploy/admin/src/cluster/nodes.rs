@@ -163,7 +163,7 @@ pub fn check_no_voter(cluster: &Cluster, id: NodeId) -> Result<()> {
     if cluster.is_voter(id) {
         let message = format!(
             "{id} is the voter of zone {}, and every zone needs one. To move it to another disk or machine, \
-             start it there and run `hongbao kv member replace {id} --reason WHY`",
+             start it there and run `hongbao kv member replace {id} --reason 'new disk'`",
             id.zone()
         );
         return Err(OpError::new(ErrorKind::Refused, message));

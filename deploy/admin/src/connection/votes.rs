@@ -18,7 +18,7 @@ pub fn check(mut reports: Vec<&mut NodeReport>) {
             let node = report.node;
             let member = &report.member;
             report.waiting_for = Some(format!(
-                "a vote for its disk ({member}) in {}: run `hongbao kv member replace {node} --reason WHY`",
+                "a vote for its disk ({member}) in {}: run `hongbao kv member replace {node} --reason 'new disk'`",
                 groups.join(", ")
             ));
             report.serving = false;
@@ -82,7 +82,10 @@ mod tests {
         check_c1(["c1-2", "c1-1"], None);
         // The group moves between c1 and c2.
         check_c1(["c2-1", "c2-1"], None);
-        check_c1(["c1-1", "c1-1"], Some("(c1-2) in data 1: run `hongbao kv member replace c1 --reason WHY`"));
+        check_c1(
+            ["c1-1", "c1-1"],
+            Some("(c1-2) in data 1: run `hongbao kv member replace c1 --reason 'new disk'`"),
+        );
         // An old disk that was put back still lists itself as a voter.
         check_c1(["c1-3", "c1-2"], Some("data 1"));
     }

@@ -109,9 +109,10 @@ impl BuildDir {
         let fix = match (self.find_in_force(event), event.edition().amendment) {
             (Some(found), _) => format!("repeat the command with --build {}", quoted(&found.path)),
             (None, Some(id)) => {
+                let out = quoted(&self.path.with_file_name(format!("amendment-{id}")));
                 format!(
                     "pass the directory that `hongbao plan amend` wrote for amendment {id}. If it is lost, run \
-                 `hongbao plan recover --build {dir} --out DIR`"
+                 `hongbao plan recover --build {dir} --out {out}`"
                 )
             }
             (None, None) => "pass the original directory from `hongbao plan build`".to_owned(),

@@ -92,7 +92,7 @@ impl DeleteRequest {
         ErrorKind::Refused.unless(open.is_empty(), || {
             format!(
                 "event {event} did not reconcile when it was archived: see `hongbao reconcile run`. To delete \
-                 it anyway, add --accept {} --reason WHY",
+                 it anyway, add --accept {} and your reason as --reason",
                 open.join(" --accept ")
             )
         })?;
@@ -106,7 +106,7 @@ impl DeleteRequest {
             format!(
                 "{fen} yuan of event {event} were credited but never released for payment: pay them with \
                  `hongbao reconcile run --release`. If the winners were paid in another way, add --accept \
-                 {UNRELEASED} --reason WHY"
+                 {UNRELEASED} and your reason as --reason"
             )
         })?;
         let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
@@ -139,7 +139,7 @@ pub async fn check_kept(kv: &dyn Kv, build: BuildId) -> Result<()> {
     let event = deleted.map(|deleted| deleted.record.event);
     ErrorKind::Refused.unless(event.is_none(), || {
         format!(
-            "event {} (build {build}) was deleted: read its archive with --archive FILE, or build the plan \
+            "event {} (build {build}) was deleted: read its archive with --archive, or build the plan \
              again for a new event",
             event.unwrap_or_default()
         )

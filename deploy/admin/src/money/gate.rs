@@ -39,7 +39,7 @@ pub enum Gap {
     #[error(
         "not complete: parts of the journals of {} are missing\n\
          If a node is down, start it and repeat the command.\n\
-         After a restore or the loss of disks they are gone: add `--accept incomplete --reason WHY`.\n\
+         After a restore or the loss of disks they are gone: add `--accept incomplete` and your reason as --reason.\n\
          If neither happened, somebody may be issuing packets with that node's key.",
         .0.join(", ")
     )]
@@ -48,7 +48,7 @@ pub enum Gap {
         "not complete: {} packets of {} yuan are in no journal, and no killed node explains them\n\
          If a node has just been killed, repeat the command in a few seconds. If it is down, start it.\n\
          If its key may be stolen, run `hongbao key revoke NODE` first.\n\
-         Once the cause is known, add `--accept unjournalled --reason WHY`.",
+         Once the cause is known, add `--accept unjournalled` and your reason as --reason.",
         grouped(.0.count),
         yuan(.0.fen)
     )]

@@ -140,8 +140,7 @@ pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
             "the packets of event {} can be opened until {until}. Do these steps in order:\n\
              1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
              2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
-             3. Repeat `hongbao refund run`.\n\
-             Give each of these commands the same --build as this one.",
+             3. Repeat `hongbao refund run`.",
             event.event
         );
         return Err(OpError::new(ErrorKind::Refused, message));

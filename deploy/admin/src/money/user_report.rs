@@ -179,7 +179,8 @@ fn open_until(record: &EventRecord, slot: SlotNo) -> Option<UnixMs> {
 
 fn sum(opens: &[TracedOpen], state: &str) -> Result<Part> {
     let amounts = || opens.iter().filter(|open| open.row.state.name() == state).map(|open| open.row.amount);
-    let too_much = format!("the {state} packets add up to an impossible amount: run `hongbao reconcile run`");
+    let too_much =
+        format!("the {state} packets add up to an impossible amount: ask a treasurer to reconcile the event");
     let fen = money::sum(amounts()).context(ErrorKind::Unverified, too_much)?;
     Ok(Part { fen, packets: amounts().count() as u64 })
 }

@@ -144,8 +144,11 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     warn_of_silent(&connected, &event);
     for node in named.iter().filter(|_| verb == "revoke") {
         let issued = operation.of.target.file()?.with_file_name("ca").join("issued");
-        let issued = if issued.is_dir() { quoted(&issued) } else { "DIR/ca/issued".to_owned() };
-        let cure = format!("`hongbao tls revoke {issued}/{node}-*.crt --reason stolen --force`");
+        let cure = if issued.is_dir() {
+            format!("`hongbao tls revoke {}/{node}-*.crt --reason stolen --force`", quoted(&issued))
+        } else {
+            "`hongbao tls revoke --reason stolen --force`".to_owned()
+        };
         eprintln!(
             "hongbao: anyone with the certificate of {node} can still act as that node; to revoke it, run {cure}"
         );

@@ -17,6 +17,7 @@ use replica::engine::rocks::wal::{self, Cut, Damage, Kind, TrimError, WalFile};
 use replica::identity::LOG_DIR;
 use replica::log::skip::{self, SkipError, Summary};
 use serde_json::json;
+use shell::hint::quoted;
 use shell::options::Target;
 use shell::output::{Format, print, table};
 use world::net::{Net, TcpNet};
@@ -89,17 +90,22 @@ fn failure(error: TrimError) -> OpError {
     OpError::from_cause(kind, error)
 }
 
-fn advice(kind: Kind) -> (&'static str, &'static str) {
+fn advice(kind: Kind, dir: &Path) -> (&'static str, String) {
+    let replace = "`kv member replace` with this node's name and your reason";
     match kind {
-        Kind::Torn => ("torn by a power cut", "nothing to do: the node cuts it off when it starts"),
+        Kind::Torn => {
+            ("torn by a power cut", "nothing to do: the node cuts it off when it starts".to_owned())
+        }
         Kind::Unclear => (
             "the last record is torn by a power cut, or corrupt",
-            "`hongbao kv log trim` if this machine has just lost power, otherwise `hongbao kv member replace`",
+            format!(
+                "`hongbao kv log trim {}` if this machine has just lost power, otherwise {replace}",
+                quoted(dir)
+            ),
         ),
-        Kind::Followed { .. } => (
-            "corrupt: intact records follow, so it had been written completely",
-            "`hongbao kv member replace`",
-        ),
+        Kind::Followed { .. } => {
+            ("corrupt: intact records follow, so it had been written completely", replace.to_owned())
+        }
     }
 }
 
@@ -107,7 +113,7 @@ fn inspect(dir: &Path, format: Format) -> Result<()> {
     let log = log_dir(dir)?;
     let files = wal::inspect(&log).map_err(failure)?;
     let damage = |Damage { from, at, kind }| {
-        let (looks, cure) = advice(kind);
+        let (looks, cure) = advice(kind, dir);
         json!({ "from": from, "at": at, "looks": looks, "cure": cure })
     };
     let shown = files.iter().map(|WalFile { name, length, records, damage: found }| {
@@ -118,18 +124,18 @@ fn inspect(dir: &Path, format: Format) -> Result<()> {
         "sound": files.iter().all(|file| file.damage.is_none()),
         "files": shown.collect::<Vec<_>>(),
     });
-    print(format, &inspected, |_| format!("{}\n{}", log.display(), show(&files)))?;
+    print(format, &inspected, |_| format!("{}\n{}", log.display(), show(&files, dir)))?;
     let starts = files.iter().filter_map(|file| file.damage).all(|damage| damage.kind == Kind::Torn);
     ErrorKind::Unverified
         .unless(starts, || "the node will not start with this log; the output says how to fix it".to_owned())
 }
 
-fn show(files: &[WalFile]) -> String {
+fn show(files: &[WalFile], dir: &Path) -> String {
     let rows = files.iter().map(|file| {
         let damage = file.damage.map_or_else(
             || "none".to_owned(),
             |Damage { from, at, kind }| {
-                let (looks, cure) = advice(kind);
+                let (looks, cure) = advice(kind, dir);
                 format!("the record at byte {from} is damaged from byte {at} on: {looks}\nfix: {cure}")
             },
         );

@@ -100,7 +100,8 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
                 let files = grouped(published.files as u64);
                 let bytes = grouped(published.size_bytes);
                 let nodes = published.nodes.len();
-                let next = format!("`hongbao resource rollout {version} --percent P` gives it to users");
+                let next =
+                    format!("`hongbao resource rollout {version} --percent 100` gives it to all users");
                 format!("version {version}: {files} file(s) with {bytes} bytes on {nodes} nodes; {next}")
             })
         }
@@ -121,12 +122,18 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
             }
             print(format, &changed.record, |record| {
                 let reached = record.percent_of(version);
-                let why =
-                    "; later versions take precedence until you run `hongbao resource rollout V --percent 0`";
-                format!(
-                    "{reached} % of the users get version {version}{}",
-                    if reached < percent.into() { why } else { "" }
-                )
+                let outcome = format!("{reached} % of the users get version {version}");
+                if reached >= u64::from(percent) {
+                    return outcome;
+                }
+                let ahead = record
+                    .versions
+                    .iter()
+                    .filter(|(later, rollout)| version < **later && rollout.percent > 0);
+                let commands: Vec<String> = ahead
+                    .map(|(later, _)| format!("`hongbao resource rollout {later} --percent 0`"))
+                    .collect();
+                format!("{outcome}; later versions take precedence until you run {}", commands.join(" and "))
             })
         }
         ResourceCommand::Withdraw { version, target, why } => {

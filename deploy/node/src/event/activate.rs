@@ -173,9 +173,9 @@ fn check_not_past(request: &ActivateRequest, now: UnixMs) -> Result<()> {
         return Ok(());
     }
     let cure = match everything {
-        true => "start them now with --start-in SECONDS, or build the plan with other times",
+        true => "start them now with --start-in 0, or build the plan with other times",
         false => {
-            "start all slots now with --start-in SECONDS, or run only the others with --accept past-slots. \
+            "start all slots now with --start-in 0, or run only the others with --accept past-slots. \
              The packets of past slots are refunded, unless you reschedule them with `hongbao slot move`"
         }
     };

@@ -58,7 +58,7 @@ pub async fn unread_allowances(kv: &dyn Kv, default_allowance: Option<u32>) -> R
     }
     Ok(Some(format!(
         "no login service has an allowance claim, so its users can open {default} packets (default_allowance): \
-         add it with `hongbao session keys add --allowance-claim NAME`"
+         name the claim with --allowance-claim in `session keys add`"
     )))
 }
 

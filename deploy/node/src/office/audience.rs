@@ -183,6 +183,6 @@ async fn opened(admin: &AdminContext, roster: &Roster, is_estimate: bool) -> Res
     let opened = fits.then_some(Opened { at_ms, winners, is_estimate, slots, sponsors });
     opened.context(
         ErrorKind::Unverified,
-        "the packets add up to an impossible amount: run `hongbao reconcile run`",
+        "the packets add up to an impossible amount: ask a treasurer to reconcile the event",
     )
 }

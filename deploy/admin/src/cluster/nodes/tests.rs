@@ -78,7 +78,7 @@ fn a_step_that_would_break_the_cluster_is_refused_with_the_fix() {
     split.nodes[0].roles = [NodeRole::Access].into();
     split.nodes[1].roles.remove(&NodeRole::Access);
     for (step, kind, words) in [
-        (remove("b1"), ErrorKind::Refused, "`hongbao kv member replace b1 --reason WHY`"),
+        (remove("b1"), ErrorKind::Refused, "`hongbao kv member replace b1 --reason 'new disk'`"),
         (remove("a1"), ErrorKind::Refused, "no node of zone a has the role access"),
         (add("a2", "a2"), ErrorKind::Refused, "leave out the role voter"),
         (add("b1", "other"), ErrorKind::Conflict, "with other roles or addresses"),

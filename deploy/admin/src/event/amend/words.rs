@@ -73,12 +73,12 @@ fn lines_after(mut lines: Vec<String>, changes: &Changes, timezone: &str) -> Vec
     lines.extend(deposits.chain(terms).chain(changes.packets.iter().map(packets)));
     for line in &mut lines {
         if let Some((end, _)) = line.char_indices().nth(APPROVAL_LINE_CHARACTERS_MAX) {
-            line.replace_range(end.., "… (see `hongbao plan diff`)");
+            line.replace_range(end.., "… (see `plan diff`)");
         }
     }
     if let Some(omitted @ 1..) = lines.len().checked_sub(APPROVAL_LINES_MAX) {
         lines.truncate(APPROVAL_LINES_MAX);
-        lines.push(format!("and {omitted} more changes, which `hongbao plan diff` shows"));
+        lines.push(format!("and {omitted} more changes, which `plan diff` shows"));
     }
     lines
 }

@@ -92,7 +92,8 @@ impl Survey {
             let message = format!(
                 "{missing} from another copy of this build's directory, which may have released or \
                  exported more after the snapshot.\n{FIND_DIRECTORY}\n\
-                 If that copy is lost, add --statement FILE --accept-loss --reason WHY."
+                 If that copy is lost, add --accept-loss, the back end's statement as --statement, and your \
+                 reason as --reason."
             );
             return Err(OpError::new(ErrorKind::Refused, message));
         }
@@ -100,7 +101,8 @@ impl Survey {
         if restored.took_opens && cannot_ask && !has_statement {
             let message = "an earlier version of hongbao released this event and kept no log of it, so only a statement \
                            shows who was paid for packets that the books lack.\nAdd --statement with the back end's \
-                           statement or the bank's results. Without them, add --accept-loss --reason WHY.";
+                           statement or the bank's results. Without them, add --accept-loss and your \
+                           reason as --reason.";
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         Ok(())
@@ -143,7 +145,7 @@ pub(super) fn check_remembered(backend: Backend, age: Duration) -> Result<()> {
     if age > DAY * (days + 1) {
         let message = format!(
             "the snapshot is over {days} days old, so the back end {backend} may have forgotten its payments: add \
-             --statement with its statements since then, or --accept-loss --reason WHY"
+             --statement with its statements since then, or --accept-loss and your reason as --reason"
         );
         return Err(OpError::new(ErrorKind::Refused, message));
     }
@@ -159,7 +161,7 @@ pub(super) fn check_explained(unexplained: &BTreeMap<Login, Fen>) -> Result<()> 
     let first: Vec<String> = first.map(|(login, fen)| format!("{} ({fen} yuan)", shown(*login))).collect();
     let message = format!(
         "{} users were paid for packets that these directories do not know, such as {}.\n{FIND_DIRECTORY}\n\
-         If they are lost, add --accept-loss --reason WHY, which writes these payments off.",
+         If they are lost, add --accept-loss and your reason as --reason. That writes these payments off.",
         unexplained.len(),
         first.join(", ")
     );

@@ -23,9 +23,9 @@ impl PayoutSession<'_> {
     pub(super) async fn check_bank_files(&self) -> Result<()> {
         if self.purses.awaits_bank_files().await.map_err(|error| self.failure(error).of_read())? {
             let message = "an earlier version of hongbao kept no log of its exports, so a bank may have paid this money \
-                           after the snapshot.\nRun `hongbao money catch-up --build DIR --statement FILE...` with all \
+                           after the snapshot.\nRun `hongbao money catch-up --build DIR --statement FILE` with all \
                            of the bank's results since then. If no file went to a bank, give it --accept-loss \
-                           --reason WHY instead.";
+                           and your reason as --reason.";
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         Ok(())

@@ -93,7 +93,8 @@ fn next_step(stop: &Stop) -> String {
     format!(
         "Run `hongbao reconcile run` to see all findings. Payers still pay what was released; \
          `hongbao payout pause` stops them.\n\
-         Once the cause is known, add `--accept {} --reason WHY` to go on without the packets concerned.",
+         Once the cause is known, add `--accept {}` and your reason as --reason to go on without the \
+         packets concerned.",
         stop.kind()
     )
 }

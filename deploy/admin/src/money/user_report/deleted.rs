@@ -18,7 +18,7 @@ pub async fn notes(connected: &Connected) -> BTreeMap<BuildId, String> {
             true => format!("one of the events called {event} (build {})", summary.build),
             false => format!("event {event}"),
         };
-        let cure = "search the file from `hongbao export winners --archive FILE`";
+        let cure = "search the file that `export winners` writes from the archive";
         notes.insert(
             summary.build,
             format!("{event} was deleted, and only its archive has its packets: {cure}"),

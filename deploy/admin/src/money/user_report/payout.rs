@@ -19,7 +19,8 @@ use world::UnixMs;
 use crate::connection::Connected;
 use crate::money::support::{Support, UserPayouts};
 
-const NOT_BEGUN: &str = "Finance has not begun to pay this event: see `hongbao reconcile run --release`.";
+const NOT_BEGUN: &str =
+    "Finance has not begun to pay this event: a treasurer does that with `reconcile run --release`.";
 const NOT_RELEASED: &str = "Finance has released nothing to this user yet.";
 
 /// All that the cluster knows about paying one user in one build.

@@ -1,5 +1,7 @@
 //! Checks that the groups and examples of the help agree with the commands.
 
+mod hints;
+
 use super::*;
 use crate::cli::command;
 
@@ -87,46 +89,5 @@ fn the_help_of_close_names_the_default_grace_and_what_waits_for_it() {
     let help = help_of("hongbao deploy close").split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in ["24 hours", "The refund waits"] {
         assert!(help.contains(expected), "{help}");
-    }
-}
-
-/// Completes a suggestion as the command line `running` would.
-fn completed(running: &str, suggestion: &str) -> String {
-    let matches = command().try_get_matches_from(words(running)).expect("a command line");
-    let text = shell::hint::Invocation::of(command, &matches).complete(&format!("`hongbao {suggestion}`"));
-    text.trim_start_matches("`hongbao ").trim_end_matches('`').to_owned()
-}
-
-#[test]
-fn a_suggestion_gets_the_callers_build_and_cluster() {
-    let running = "hongbao refund run --build . --dir \"my gala\"";
-    assert_eq!(completed(running, "status"), "status --dir 'my gala'");
-    assert_eq!(completed(running, "deploy push"), "deploy push --build . --dir 'my gala'");
-    assert_eq!(completed(running, "deploy push --build b"), "deploy push --build b --dir 'my gala'");
-    assert_eq!(completed(running, "payout status --build DIR"), "payout status --build . --dir 'my gala'");
-}
-
-#[test]
-fn a_suggestion_with_quotes_or_a_value_to_choose_is_completed_too() {
-    let running = "hongbao refund run --build . --dir gala";
-    let push = r"deploy push --build 'ada'\''s new build'";
-    assert_eq!(completed(running, push), format!("{push} --dir gala"));
-    let close = completed(running, "deploy close --grace TIME --build DIR");
-    assert_eq!(close, "deploy close --grace TIME --build . --dir gala");
-}
-
-#[test]
-fn a_suggestion_for_another_person_or_event_stays_as_it_is() {
-    for suggestion in ["approve 5f2a91c0", "money catch-up --build DIR --newest", "plan build"] {
-        assert_eq!(completed("hongbao refund run --build . --dir gala", suggestion), suggestion);
-    }
-    assert_eq!(completed("hongbao deploy activate --build . --dir gala", "refund run"), "refund run");
-}
-
-#[test]
-fn every_wait_for_payouts_suggests_a_valid_command() {
-    use admin::lifecycle::wait::Unpaid::*;
-    for cause in [Payers, Paused, Held, Withdrawals, Export, BankAnswer, OpenOrders, Lapse] {
-        command().try_get_matches_from(words(cause.command())).expect("a command line");
     }
 }

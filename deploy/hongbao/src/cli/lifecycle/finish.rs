@@ -175,8 +175,10 @@ fn stopped(objection: Objection) -> OpError {
         Objection::Gap(_) => return objection.into(),
     };
     let mut error = OpError::from(objection);
-    error.message +=
-        &format!("\nOnce the cause is known, repeat this command with {} --reason WHY", kinds.join(" "));
+    error.message += &format!(
+        "\nOnce the cause is known, repeat this command with {} and your reason as --reason",
+        kinds.join(" ")
+    );
     error
 }
 

@@ -280,7 +280,7 @@ impl LaunchArgs {
         let is_planned = matches!(self.times.timing(), Timing::AsPlanned);
         if is_planned && !over.is_empty() && !self.accept.contains(&Accept::PastSlots) {
             let message = format!(
-                "these slots are already over: {}; correct the timetable, or rehearse with --start-in SECONDS",
+                "these slots are already over: {}; correct the timetable, or rehearse with --start-in 60",
                 over.join(", ")
             );
             return Err(OpError::new(ErrorKind::Refused, message));

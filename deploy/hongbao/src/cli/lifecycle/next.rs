@@ -6,7 +6,7 @@ use std::sync::Arc;
 use admin::api::history::{EventDetails, Stage};
 use admin::connection::Connected;
 use admin::event::distribute::BuildDir;
-use admin::lifecycle::wait::Wait;
+use admin::lifecycle::wait::{Unpaid, Wait};
 use admin::money::payout;
 use admin::text::local_time;
 use shell::hint::quoted;
@@ -14,7 +14,7 @@ use shell::options::Target;
 use ticket::id::BuildId;
 use world::disk::{Disk, RealDisk};
 
-/// The word that stands for a build directory that was not found.
+/// The word that stands for a build directory that was not found. `shell::hint` puts it into words.
 const SOMEWHERE: &str = "DIR";
 
 /// The state of an event in a sentence, and the command that follows.
@@ -126,7 +126,11 @@ impl NextStep {
                     Wait::Payouts { cause, .. } => cause.command().replace(SOMEWHERE, &quoted(build)),
                     Wait::Grace { .. } | Wait::Queue { .. } | Wait::Review { .. } => finish,
                 };
-                (format!("It waits: {}.", wait.summary(&summary.timezone)), command)
+                let mut sentence = format!("It waits: {}.", wait.summary(&summary.timezone));
+                if matches!(wait, Wait::Payouts { cause: Unpaid::BankAnswer, .. }) {
+                    sentence.push_str(" Save the bank's answer as result.xlsx.");
+                }
+                (sentence, command)
             }
             (Stage::Closed, None) => ("Its grace period is over.".to_owned(), finish),
             (Stage::Ended, _) => ("Its refund is incomplete.".to_owned(), finish),
@@ -142,9 +146,11 @@ impl NextStep {
                 return NextStep { sentence: format!("Its data is in the archive{archive}."), command: None };
             }
         };
-        if directory.is_none() && command.contains("--build") {
-            sentence
-                .push_str(&format!(" Replace {SOMEWHERE} by its build directory, which does not lie here."));
+        let lacks_directory = directory.is_none() && command.contains("--build");
+        let lacks_archive = archive.is_none() && command.contains("--archive");
+        if lacks_directory || lacks_archive {
+            sentence.push_str(&format!(" Some of its files are not here. The next step is `{command}`."));
+            return NextStep { sentence, command: None };
         }
         NextStep { sentence, command: Some(command + &target.options()) }
     }

@@ -133,7 +133,8 @@ pub(super) fn show(report: &Report) -> String {
     }
     if (report.findings.len() as u64) < report.totals.mismatches {
         lines.push(
-            "Only the first findings are listed; --differences FILE writes all about payouts.".to_owned(),
+            "Only the first findings are listed; --differences differences.csv writes all about payouts."
+                .to_owned(),
         );
     }
     if figures.paused {

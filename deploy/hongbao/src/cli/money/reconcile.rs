@@ -257,8 +257,12 @@ async fn conclude(
     })?;
     let Some(objection) = objection else { return payouts.check_obstacles() };
     let mut error = OpError::from(objection);
-    let finding = if !report.complete && report.mismatches.is_empty() { "incomplete" } else { "KIND" };
-    let add = format!("add --accept {finding} --reason WHY");
+    let finding = if !report.complete && report.mismatches.is_empty() {
+        "incomplete"
+    } else {
+        "with each finding's kind,"
+    };
+    let add = format!("add --accept {finding} and your reason as --reason");
     match credited_now {
         None if release && !dry_run => {
             error.message += &format!("\nnothing was released; to release anyway, {add}")

@@ -35,7 +35,7 @@ pub(in crate::cli) struct Add {
     #[arg(long)]
     storage: bool,
     /// Build directory whose keys the node gets, as by `deploy keys`; repeat for each build
-    #[arg(long = "build", value_name = "BUILD")]
+    #[arg(long = "build", value_name = "DIR")]
     builds: Vec<PathBuf>,
     /// First of six consecutive ports [default: the ports of the zone's voter, or on a host that has nodes, 10
     /// above the last of them]
@@ -209,7 +209,7 @@ impl Add {
         if self.builds.is_empty() && !only_stores {
             let repack = if added.bundle.is_some() { ", then `hongbao cluster bundle`" } else { "" };
             steps.push(format!(
-                "If a build is deployed: `hongbao deploy keys --build BUILD --node {id}`{repack}"
+                "If a build is deployed: `hongbao deploy keys --build DIR --node {id}`{repack}"
             ));
         }
         if added.bundle.is_some() {
@@ -218,7 +218,7 @@ impl Add {
             steps.push(format!("Copy {id}.tar from {} to its machine. There: {start}", dir.path().display()));
         }
         let builds = self.builds.iter().map(|build| quoted(build));
-        let builds = builds.chain((self.builds.is_empty() && !only_stores).then(|| "BUILD".to_owned()));
+        let builds = builds.chain((self.builds.is_empty() && !only_stores).then(|| "DIR".to_owned()));
         steps.extend(builds.map(|build| format!("Send it its files: `hongbao deploy push --build {build}`")));
         if added.node.groups.is_some() {
             steps.push("Give it its share of the groups: `hongbao kv rebalance`".to_owned());

@@ -204,9 +204,7 @@ fn sponsors(overview: &Overview, language: Language) -> Vec<Block> {
         let more = grouped(rest.len() as u64);
         rows.push(Row {
             label: language.pick(format!("{more} more"), format!("其余 {more} 家")),
-            detail: language
-                .pick("see “hongbao plan show --batches”", "见“hongbao plan show --batches”")
-                .to_owned(),
+            detail: language.pick("see “plan show --batches”", "见“plan show --batches”").to_owned(),
             bars: [Measure::Yuan, Measure::Packets].map(|it| Bar::text(it.text(it.of(together)))),
         });
     }

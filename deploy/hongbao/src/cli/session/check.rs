@@ -129,7 +129,7 @@ fn explain(rejection: &Rejection) -> String {
     match rejection {
         Rejection::BadClaim { name, .. } if !OTHER_CLAIMS.contains(&name.as_str()) => format!(
             "{rejection}; if another claim holds the user's id, retire the issuer (`hongbao session keys retire`) \
-             and add it again with `--user-claim CLAIM`"
+             and add it again with that claim's name as --user-claim"
         ),
         _ => rejection.to_string(),
     }

@@ -86,6 +86,9 @@ pub(super) fn find(observed: &Observed, reports: &Reports, picture: &Picture, at
     findings.check_payouts(observed, at);
     findings.check_machines();
     findings.check_readings();
+    for problem in &mut findings.problems {
+        problem.detail = problem.detail.as_deref().map(shell::hint::complete);
+    }
     findings.problems.sort_by_key(|problem| problem.severity);
     findings.problems
 }
@@ -376,7 +379,9 @@ impl Findings<'_> {
             let names = names(expiring);
             let en = format!("Certificates expire within {CERTIFICATE_WARN_DAYS} days on {names}.");
             let zh = format!("{names} 的证书将在 {CERTIFICATE_WARN_DAYS} 天内过期。");
-            self.add(Warning, "certificates", [&en, &zh], "tls issue").needs(Operator);
+            // `tls issue` needs the cluster's directory, and takes no cluster.toml.
+            let words = if self.setting.options.starts_with(" --cluster") { "tls show" } else { "tls issue" };
+            self.add(Warning, "certificates", [&en, &zh], words).needs(Operator);
         }
     }
 }
@@ -385,7 +390,7 @@ impl Findings<'_> {
 fn remedy(report: &NodeReport) -> (String, Option<PersonRole>) {
     let replace = format!("kv member replace {}", report.node);
     match report.waiting_for.as_deref() {
-        Some(EVENT_FILES) => ("deploy push --build BUILD_DIR".to_owned(), Some(Operator)),
+        Some(EVENT_FILES) => ("deploy status".to_owned(), None),
         Some(what) if what.contains(&replace) => (format!("{replace} --reason 'new disk'"), Some(Operator)),
         _ => ("status".to_owned(), None),
     }

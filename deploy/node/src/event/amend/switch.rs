@@ -68,8 +68,8 @@ pub(super) fn justification(from: &Manifest, to: &Manifest, reason: &str) -> Res
     let reason = reason.trim();
     if reason.is_empty() && from.organiser().is_some() {
         let loss = first.describe(Language::English);
-        let fix =
-            "Repeat the command with --reason WHY, which the second treasurer and the sponsors may read";
+        let fix = "Repeat the command with your reason as --reason, which the second treasurer and the \
+                   sponsors may read";
         let message = format!("the event has published terms, and this takes from users: {loss}. {fix}");
         return Err(OpError::new(ErrorKind::Refused, message));
     }

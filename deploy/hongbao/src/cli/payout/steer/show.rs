@@ -6,7 +6,7 @@ use admin::error::{ErrorKind, Result};
 use admin::money::payout;
 use admin::money::payout::rules::PurseRules;
 use admin::money::payout::selection::NOT_BEGUN;
-use admin::text::event_title;
+use admin::text::{event_title, shell_word};
 use clap::Args;
 use payment::payout::id::OrderId;
 use payment::payout::postponement::Postponement;
@@ -53,7 +53,10 @@ pub(super) async fn run(Show { id, choice }: Show, format: Format) -> Result<()>
         let id = id.to_string();
         match id.parse::<OrderId>() {
             Ok(order) => format!("order {order} belongs to no purse of this cluster"),
-            Err(_) => format!("nothing was released to user {id:?}: `hongbao user show` says why"),
+            Err(_) => format!(
+                "nothing was released to user {id:?}: `hongbao user show {}` says why",
+                shell_word(&id)
+            ),
         }
     })?;
     let shown = json!({ "purses": purses });

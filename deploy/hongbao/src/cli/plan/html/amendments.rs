@@ -148,8 +148,8 @@ fn cut_table(heads: [&'static str; 3], rows: &[[String; 3]], language: Language)
     if !rest.is_empty() {
         let more = grouped(rest.len() as u64);
         let hint = language.pick(
-            format!("And {more} more. Run “hongbao plan diff” on that amendment’s build."),
-            format!("另有 {more} 项，见该次变更的“hongbao plan diff”。"),
+            format!("And {more} more. Run “plan diff” on that amendment’s build."),
+            format!("另有 {more} 项，见该次变更的“plan diff”。"),
         );
         blocks.push(paragraph(&hint));
     }
