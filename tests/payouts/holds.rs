@@ -74,6 +74,11 @@ impl Review {
         self.types(&line).expect(0).json()
     }
 
+    fn pending(&self, user: &str) -> Value {
+        self.types(&format!("payout hold {user} --reason 刷单 --dry-run -o json")).expect(0).json()["pending"]
+            .take()
+    }
+
     fn status(&self) -> Value {
         self.cluster().json("payout status")["builds"][0].take()
     }
@@ -127,12 +132,14 @@ fn hold_free_half_and_lapse(held_winners: usize) {
     let held: Vec<String> = won.keys().skip(HONEST_WINNERS).cloned().chain(others).take(HELD_USERS).collect();
     assert_eq!(review.run_on_list("hold", &held)["users"], HELD_USERS);
     review.check_roles(&held[0]);
+    assert_eq!(review.pending(&held[0]), json!({ "count": 1, "fen": won[&held[0]] }));
 
     succeed(review.cluster(), "reconcile run --build BUILD", &review.build);
     review.cluster().kill("c1");
     succeed(review.cluster(), "reconcile run --release --build BUILD", &review.build);
     review.check_paid_except(&won, &held);
     review.check_what_is_shown(&held[0]);
+    assert_eq!(review.pending(&held[0])["fen"], 0);
 
     let [freed, kept]: [Vec<String>; 2] =
         [0, 1].map(|first| held.iter().skip(first).step_by(2).cloned().collect());

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 use http::Method;
 use kvsvr::api::Kv;
 use payment::payout::file::{Held, Tally};
@@ -17,8 +17,10 @@ use payment::payout::purse::Purse;
 use payment::payout::purse::hold::{Hold, REASON_BYTES_MAX, Review};
 use payment::payout::store;
 use payment::reconcile::recover::RecoverError;
+use payment::row::RowState;
 use serde::{Deserialize, Serialize};
 use ticket::id::BuildId;
+use ticket::money::{self, Fen};
 use ticket::user::Login;
 use world::UnixMs;
 
@@ -27,12 +29,17 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::http::json_body;
 use crate::money::release::store_error;
+use crate::money::support::Support;
 use crate::money::{deletion, payout};
 
 /// Users in one request, which is one entry of the audit journal.
 pub const USERS_PER_REQUEST: usize = 10_000;
 /// Time that a healthy node may take for each user.
 const WORK_PER_USER: Duration = Duration::from_micros(500);
+/// Users whose pending money is counted. The books have no index by user, so each takes calls of its own.
+pub const PENDING_USERS_MAX: usize = 1_000;
+const PENDING_USERS_AT_ONCE: usize = 32;
+const PENDING_WITHIN: Duration = Duration::from_secs(10);
 const NOT_UPGRADED: &str = "not all nodes run a version of hongbao with holds: upgrade them first; `hongbao \
                             payout pause` stops all payments meanwhile";
 
@@ -160,6 +167,39 @@ impl Holds<'_> {
             self.count_money(&ids, &mut report).await?;
         }
         Ok(report)
+    }
+
+    /// Reads the money that these users have opened, and that is not released yet. Returns `None` if they are too
+    /// many or the cluster does not tell, because a hold must work without the queue.
+    pub async fn pending(&self, users: &[Login]) -> Option<Tally> {
+        if users.len() > PENDING_USERS_MAX {
+            return None;
+        }
+        tokio::time::timeout(PENDING_WITHIN, Box::pin(self.count_pending(users))).await.ok()?.ok()
+    }
+
+    async fn count_pending(&self, users: &[Login]) -> Result<Tally> {
+        let support = Support::connect(self.connected).await?;
+        let mut tally = Tally::default();
+        for some in users.chunks(PENDING_USERS_AT_ONCE) {
+            let amounts = try_join_all(some.iter().map(|login| self.pending_of(&support, login))).await?;
+            for fen in amounts.into_iter().filter(|fen| !fen.is_zero()) {
+                tally.add(fen);
+            }
+        }
+        Ok(tally)
+    }
+
+    async fn pending_of(&self, support: &Support<'_>, login: &Login) -> Result<Fen> {
+        let Some(user) = payment::names::find(self.kv, *login).await? else { return Ok(Fen::ZERO) };
+        let opens = support.opens(self.id(), &user).await?;
+        let purse = store::purse(self.kv, self.id(), login).await.map_err(store_error)?;
+        let valid = opens.packets.iter().filter(|open| !matches!(open.row.state, RowState::Rejected(_)));
+        let opened = money::sum(valid.map(|open| open.row.amount))
+            .context(ErrorKind::Other, "adding up a user's packets")?;
+        let released = purse.map(|purse| purse.sums().released).unwrap_or_default();
+        // A later open may have been released between the two reads.
+        Ok(opened.checked_sub(released).unwrap_or_default())
     }
 
     /// Takes a step for these distinct users, and tells how many are done. It is safe to repeat.

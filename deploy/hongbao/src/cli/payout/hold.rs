@@ -4,10 +4,13 @@ use std::path::{Path, PathBuf};
 
 use admin::clients;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::money::payout::hold::{HoldReport, HoldStep, Holds, USERS_PER_REQUEST, check_reason};
+use admin::money::payout::hold::{
+    HoldReport, HoldStep, Holds, PENDING_USERS_MAX, USERS_PER_REQUEST, check_reason,
+};
 use admin::money::payout::session::{orders, users};
 use admin::money::users::shown;
 use clap::Args;
+use payment::payout::file::Tally;
 use serde::Serialize;
 use shell::options::Place;
 use shell::output::{Format, print};
@@ -47,6 +50,8 @@ struct Shown<'a> {
     event: &'a str,
     build: BuildId,
     dry_run: bool,
+    /// Money that is opened and not released; `None` if it was not counted.
+    pending: Option<Tally>,
     #[serde(flatten)]
     report: HoldReport,
 }
@@ -70,7 +75,10 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
     let report = if dry_run {
         holds.plan(&ids).await?
     } else {
-        let preview = async { Ok(describe(step, &name, &holds.plan(&ids).await?, true)) };
+        let preview = async {
+            let report = holds.plan(&ids).await?;
+            Ok(describe(step, &name, &report, holds.pending(&ids).await, true))
+        };
         consent.check(event, Some(event), preview).await?;
         let meter = Meter::lines();
         let tell = |done: u64| {
@@ -82,8 +90,9 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
         eprintln!("hongbao: recorded in {}; catching up after a restore needs it", build.path.display());
         report
     };
-    let shown = Shown { event, build: build.manifest.build, dry_run, report };
-    print(format, &shown, |shown| describe(step, &name, &shown.report, dry_run))
+    let pending = holds.pending(&ids).await;
+    let shown = Shown { event, build: build.manifest.build, dry_run, pending, report };
+    print(format, &shown, |shown| describe(step, &name, &shown.report, pending, dry_run))
 }
 
 /// Refuses a list that was given in the place of a user, and would hold nobody.
@@ -96,7 +105,13 @@ fn check_no_file(ids: &[Login]) -> Result<()> {
     ))
 }
 
-fn describe(step: HoldStep, event: &str, report: &HoldReport, is_preview: bool) -> String {
+fn describe(
+    step: HoldStep,
+    event: &str,
+    report: &HoldReport,
+    pending: Option<Tally>,
+    is_preview: bool,
+) -> String {
     let verb = match (step, is_preview) {
         (HoldStep::Hold, true) => "would hold",
         (HoldStep::Hold, false) => "held",
@@ -114,6 +129,15 @@ fn describe(step: HoldStep, event: &str, report: &HoldReport, is_preview: bool) 
     };
     for (what, count) in [unchanged, ("with nothing released so far", report.without_purse)] {
         lines.extend((count > 0).then(|| format!("{what}: {}", grouped(count))));
+    }
+    match pending {
+        Some(tally) if tally.count == 0 => {}
+        Some(tally) => lines.push(format!("opened, and not released yet: {}", users(tally))),
+        None => lines.push(format!(
+            "opened, and not released yet: not counted, which needs the queue and at most {} users; the winners' \
+             export lists it",
+            grouped(PENDING_USERS_MAX as u64)
+        )),
     }
     for (what, tally) in
         [("owed", report.owed), ("already paid", report.paid), ("already lapsed", report.lapsed)]
@@ -135,7 +159,8 @@ mod tests {
 
     #[test]
     fn a_user_who_was_not_held_does_not_count_as_freed() {
-        let text = describe(HoldStep::Lift, "gala", &HoldReport { users: 1, ..HoldReport::default() }, false);
+        let text =
+            describe(HoldStep::Lift, "gala", &HoldReport { users: 1, ..HoldReport::default() }, None, false);
         assert!(text.starts_with("freed 0 users in gala\nnot held"), "{text}");
     }
 }
