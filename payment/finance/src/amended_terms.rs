@@ -67,6 +67,15 @@ pub fn value(what: &str, text: &str, language: Language) -> String {
     language.pick(text.to_owned(), chinese)
 }
 
+/// Describes a term, with its value if it has one. A statement in English is bilingual, so it has the Chinese too.
+pub(crate) fn in_statement(what: &str, text: Option<&str>, language: Language) -> String {
+    let [chosen, chinese] = [language, Language::Chinese].map(|language| match text {
+        Some(text) => format!("{}: {}", name(what, language), value(what, text, language)),
+        None => name(what, language),
+    });
+    if chosen == chinese { chosen } else { format!("{chosen} / {chinese}") }
+}
+
 fn batch(text: &str) -> Option<String> {
     let [sponsor, account, date, kind, split, min, max, page]: [&str; 8] =
         captures(text, BATCH)?.try_into().ok()?;
@@ -103,6 +112,13 @@ fn captures<'a>(text: &'a str, pattern: &str) -> Option<Vec<&'a str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_statement_in_english_has_its_terms_in_both_languages() {
+        let shown = |language| in_statement("page tea", Some("weight 3"), language);
+        assert_eq!(shown(Language::English), "page tea: weight 3 / 页面 tea: 权重 3");
+        assert_eq!(shown(Language::Chinese), "页面 tea: 权重 3");
+    }
 
     #[test]
     fn the_programs_words_are_translated_and_the_organisers_are_not() {

@@ -198,11 +198,11 @@ fn change_lines(change: &OwnChange, source: &Source) -> Vec<Line> {
         lines.push(planned("planned after", "变更后", after));
     }
     for TermChange { what, after, .. } in &change.terms {
-        let name = amended_terms::name(what, source.language);
-        let value = after.as_ref().map(|term| amended_terms::value(what, &term.text, source.language));
-        let line = match value {
-            Some(value) => Line::text("new terms", "新条款", format!("{name}: {value}")),
-            None => Line::text("removed", "已取消", name),
+        let text = after.as_ref().map(|term| term.text.as_str());
+        let detail = amended_terms::in_statement(what, text, source.language);
+        let line = match after {
+            Some(_) => Line::text("new terms", "新条款", detail),
+            None => Line::text("removed", "已取消", detail),
         };
         lines.push(Line { is_part: true, ..line });
     }
