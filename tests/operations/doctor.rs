@@ -31,6 +31,17 @@ fn check(found: &[String], beginnings: &[&str]) {
     }
 }
 
+/// Checks that people see the event's name, whether the cluster or the directory has to tell it.
+fn check_names(cluster: &DevCluster, build: &Path) {
+    let title = r#"gala "A trial""#;
+    cluster.run("doctor").says(0, &[title]);
+    cluster.run("audit search trial").says(0, &[title]);
+    cluster.run("audit search activate -o json").says(0, &["none -> gala, with"]);
+    cluster.run("sponsor stop 999 --yes").says(3, &[title]);
+    cluster.run("pause --yes").says(2, &["add --event gala if"]);
+    hongbao(&["plan", "verify", path(build)]).says(0, &[title]);
+}
+
 #[test]
 fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let cluster = DevCluster::up();
@@ -43,6 +54,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let found = complaints(&cluster, "", 0);
     assert_eq!(found.len(), 3, "{found:#?}");
     assert!(found.iter().all(|line| line.starts_with("warn wrapping")), "{found:#?}");
+    check_names(&cluster, &build);
 
     for line in ["tls issue --days 10", "zone drain b", "key revoke 2 --yes", "pause --yes --event gala"] {
         cluster.run(line).expect(0);

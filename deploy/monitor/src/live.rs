@@ -36,8 +36,14 @@ impl Live {
         Live { shared, _tasks: tasks }
     }
 
-    /// Draws the picture from what is known now.
+    /// Draws the picture from what is known now, for people.
     pub fn picture(&self) -> Picture {
+        let now = self.shared.now();
+        self.shared.observed.lock().named_picture(now)
+    }
+
+    /// Draws it for programs, which know events and sponsors by their ids.
+    pub fn picture_with_ids(&self) -> Picture {
         let now = self.shared.now();
         self.shared.observed.lock().picture(now)
     }

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use admin::api::{EventRequest, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::names::Names;
 use admin::http::{Answer, json_body};
 use admin::security::people::Identity;
 use axum::Router;
@@ -95,7 +96,23 @@ impl Office {
         }
         let body =
             to_bytes(body, REQUEST_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving the request")?;
-        let pass_on = |body| self.call(&head, head.method.clone(), head.uri.path(), body);
+        match self.serve(route, &head, body).await {
+            Ok(answer) => Ok(respond(StatusCode::OK, JSON, answer.to_string())),
+            Err(error) if route.role().is_none() || error.is_transient() => Err(error),
+            Err(error) => Err(self.with_names(error).await),
+        }
+    }
+
+    /// Adds events' names to a refusal for a person who has signed in.
+    async fn with_names(&self, mut error: OpError) -> OpError {
+        let Some(missing) = Names::default().missing(&error.message).pop_last() else { return error };
+        let names = Names::read(&self.desk.reader(), missing).await.unwrap_or_default();
+        error.message = names.apply(&error.message);
+        error
+    }
+
+    async fn serve(&self, route: Route, head: &Parts, body: Bytes) -> Result<Value> {
+        let pass_on = |body| self.call(head, head.method.clone(), head.uri.path(), body);
         let answer = match route {
             Route::Admin | Route::Invitation => pass_on(body).await?,
             Route::Accept => pass_on(with_digest(parse(&body)?)?).await?,
@@ -107,7 +124,7 @@ impl Office {
             Route::User => Box::pin(user::look_up(&self.desk, &parse::<LookUp>(&body)?.user)).await?,
             Route::Picture => json!(self.watch.picture(&self.desk)),
         };
-        Ok(respond(StatusCode::OK, JSON, answer.to_string()))
+        Ok(answer)
     }
 
     /// Asks the guard whose token a request has. Returns `None` unless it is a person's own.

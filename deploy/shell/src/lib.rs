@@ -16,6 +16,7 @@ pub mod hint;
 pub mod instant;
 pub mod language;
 pub mod login;
+pub mod names;
 pub mod options;
 pub mod output;
 pub mod planner;

@@ -179,7 +179,7 @@ impl<'a> Journal<'a> {
             LedgerKind::Table(kind) => Sink::Table(headers::create(out, kind, LAYOUT, source.language)?),
             LedgerKind::Beancount => {
                 let mut file = TextFile::create(out)?;
-                file.add(&names.openings(manifest))?;
+                file.add(&names.openings(manifest, &source.name))?;
                 Sink::Beancount(file)
             }
         };

@@ -9,6 +9,7 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::security::journal::{self, Act, Command, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
+use shell::names;
 use shell::options::Target;
 use shell::output::{Format, print, table};
 use world::disk::{Disk, RealDisk};
@@ -61,7 +62,8 @@ pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
             let mut found = read(&connected).await?;
             found.retain(|act| {
                 let text = json!(act).to_string();
-                words.iter().all(|word| text.contains(word.as_str()))
+                let is_shown = |word: &str| described(act).iter().any(|cell| cell.contains(word));
+                words.iter().all(|word| text.contains(word.as_str()) || is_shown(word))
             });
             show(&connected, &found, format).await
         }
@@ -100,18 +102,25 @@ async fn joined(target: &Target, export: Option<&Path>) -> Result<Vec<String>> {
     join(exported, journal::read(&target.connect()?).await?)
 }
 
+/// Returns a command's action and its changes as people see them, with names and codes.
+fn described(Act { action, end, .. }: &Act) -> [String; 2] {
+    let changes = if end.changes.is_empty() { end.message.clone() } else { end.changes.join("\n") };
+    [names::show(action), names::show(&changes)]
+}
+
 /// Prints commands with their changes. A command that changed nothing is shown with its error.
 pub(super) async fn show(connected: &Connected, found: &[Act], format: Format) -> Result<()> {
     let timezone = format.timezone(connected).await;
     print(format, &found, |found| {
-        let rows = found.iter().map(|Act { number, at_ms, action, command, end, .. }| {
+        let rows = found.iter().map(|act| {
+            let Act { number, at_ms, command, end, .. } = act;
             let Command { by, from, reason, approved_by, .. } = command;
             let by = approved_by.as_ref().map_or_else(|| by.clone(), |second| format!("{by}, {second}"));
             let outcome = end.outcome.to_string();
-            let changes = if end.changes.is_empty() { end.message.clone() } else { end.changes.join("\n") };
+            let [action, changes] = described(act);
             let number = number.to_string();
             let time = format.time(*at_ms, &timezone);
-            [&*number, &time, &by, from, action, reason, &outcome, &changes].map(str::to_owned)
+            [&*number, &time, &by, from, &action, reason, &outcome, &changes].map(str::to_owned)
         });
         table(&["entry", "time", "by", "from", "command", "reason", "outcome", "changes"], rows)
     })

@@ -24,6 +24,7 @@ use payment::reconcile::statement::{StatedPayments, Statement};
 use payment::restored::{self, Restored};
 use serde_json::json;
 use shell::hint::quoted;
+use shell::names;
 use shell::options::Place;
 use shell::output::{Format, confirm, print, table};
 use shell::progress;
@@ -93,8 +94,8 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
     ids.add_to(&mut found);
     found["dry_run"] = json!(args.dry_run);
     print(format, &found, |_| match args.dry_run && account.restored.is_some() {
-        true => outlook(&account),
-        false => show(&account, &ids, &build.manifest.timezone),
+        true => names::show(&outlook(&account)),
+        false => names::show(&show(&account, &ids, &build.manifest.timezone)),
     })?;
     if account.restored.is_none() {
         let message = format!(

@@ -6,6 +6,7 @@
 
 mod lists;
 mod placement;
+mod shown;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -33,7 +34,7 @@ use queue::api::Queue;
 use serde::Serialize;
 use serde_json::json;
 use shell::options::{Target, newest};
-use shell::output::{Format, columns, print};
+use shell::output::{Format, print};
 use ticket::control::EventState;
 use ticket::digest::Digest;
 use ticket::manifest::Roster;
@@ -113,17 +114,6 @@ impl Checks {
         }
     }
 
-    /// Formats the checks for people, who need the formats only where they differ.
-    fn into_table(mut self) -> String {
-        for line in self.0.iter_mut().filter(|line| line.check == "formats" && line.verdict == Verdict::Ok) {
-            line.detail = "all write the same formats".to_owned();
-        }
-        for line in &mut self.0 {
-            line.detail = shell::hint::complete(&line.detail);
-        }
-        columns(&["check", "verdict", "detail"], &json!(self.0))
-    }
-
     /// Adds a line for each finding or, if there is none, one that says what is `sound`.
     fn add(&mut self, check: &'static str, sound: &str, found: impl IntoIterator<Item = Finding>) {
         let mut found: Vec<Finding> = found.into_iter().collect();
@@ -188,9 +178,9 @@ pub(super) async fn check_ready(
     let (mut checks, zones) = Box::pin(examine(target, connected, roster)).await?;
     checks.tolerate_outage(&zones);
     checks.0.retain(|line| line.verdict != Verdict::Ok && (is_built || line.check != "files"));
-    for Line { check, verdict, detail } in &checks.0 {
+    for line @ Line { check, verdict, .. } in &checks.0 {
         let label = if *verdict == Verdict::Warn { "warning: " } else { "" };
-        eprintln!("hongbao: {label}{check}: {}", printable(detail));
+        eprintln!("hongbao: {label}{check}: {}", printable(&line.named_detail()));
     }
     checks.verdict()
 }

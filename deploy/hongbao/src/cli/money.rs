@@ -11,8 +11,10 @@ pub(super) mod statement;
 pub(super) mod time;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::BuildDir;
 use admin::money::{Money, RefundOutcome, check_refund_is_due};
 use clap::Subcommand;
 use payment::reconcile::report;
@@ -47,6 +49,12 @@ pub(super) fn report(command: ReportCommand, format: Format) -> Result<()> {
     let ReportCommand::Verify { file, key } = command;
     print(format, &verified(&file, &key)?, |report| {
         let [event, build, verdict] = ["event", "build", "verdict"].map(|field| &report[field]);
+        // A report holds no name, but the key usually lies in the build directory.
+        let directory =
+            key.parent().and_then(Path::parent).and_then(|dir| BuildDir::load(Arc::new(RealDisk), dir).ok());
+        let own = directory
+            .filter(|directory| build.as_str() == Some(directory.manifest.build.to_string().as_str()));
+        let event = own.map_or_else(|| event.to_string(), |directory| directory.title());
         let mismatches = &report["totals"]["mismatches"];
         let missing = report["missing_journals"].as_array().map_or(0, Vec::len);
         let found = format!("{mismatches} mismatches, {missing} journals missing");

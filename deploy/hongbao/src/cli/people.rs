@@ -17,6 +17,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
+use shell::names;
 use shell::options::{Target, Why};
 use shell::output::{Format, confirm, print, table};
 use ticket::digest::Digest;
@@ -205,6 +206,14 @@ async fn put(connected: &Connected, request: PersonRequest, format: Format) -> R
     })
 }
 
+/// Returns what a request asks for, with its event's name.
+fn shown_deed(request: &Approval) -> String {
+    if let Some(event) = request.details.as_ref().and_then(|details| details.event.as_ref()) {
+        names::add_event(event.build, &event.id, &event.name);
+    }
+    printable(&names::show(&request.deed))
+}
+
 pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let asked = list(&connected).await?;
@@ -222,7 +231,7 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
                 request.asked_by.clone(),
                 format.time(request.asked_ms, &timezone),
                 request.approved_by.clone().unwrap_or_default(),
-                request.deed.clone(),
+                shown_deed(request),
                 request.reason.clone(),
             ]
         });
@@ -234,10 +243,11 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
 /// approval, and 5 if it is the caller's own.
 pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: Format) -> Result<()> {
     let connected = why.give(target.connect()?);
-    let (id, Approval { deed, reason, asked_by, .. }) = find(list(&connected).await?, &id)?;
+    let (id, asked) = find(list(&connected).await?, &id)?;
     if !yes {
-        eprintln!("{asked_by} asks to {}", printable(&deed));
-        eprintln!("reason: {}", if reason.is_empty() { "none given".to_owned() } else { printable(&reason) });
+        let Approval { reason, asked_by, .. } = &asked;
+        eprintln!("{asked_by} asks to {}", shown_deed(&asked));
+        eprintln!("reason: {}", if reason.is_empty() { "none given".to_owned() } else { printable(reason) });
         if let Ok((event, _)) = admin::event::active(&connected).await {
             eprintln!("{}", standing(&connected, &event).await?);
         }
@@ -248,8 +258,8 @@ pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: F
     let approved: Approval =
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao approvals`"))?;
     print(format, &approved, |approved| {
-        let Approval { asked_by, deed, .. } = approved;
-        let deed = printable(deed);
+        let asked_by = &approved.asked_by;
+        let deed = shown_deed(approved);
         let next = match (&approved.invited, &approved.agenda) {
             (Some(person), _) => format!("{} can sign in within a second", person.name),
             (_, Some(_)) => format!("{asked_by} can take these steps, beginning within a day of the request"),
@@ -272,5 +282,5 @@ pub(super) async fn decline(Decline { id, target, reason }: Decline, format: For
     if asked.state == ApprovalState::InUse {
         eprintln!("hongbao: what was released is still paid; `hongbao payout pause` stops payments");
     }
-    print(format, &declined, |declined| format!("declined: {}", printable(&declined.deed)))
+    print(format, &declined, |declined| format!("declined: {}", shown_deed(declined)))
 }

@@ -21,6 +21,7 @@ use monitor::live::model::{self, Now, Observed, Picture, Problem, Records, Setti
 use monitor::screen::{advice, lead_words};
 use node::cluster::{timekeeper, zones};
 use serde_json::json;
+use shell::names;
 use shell::options::Target;
 use shell::output::{Format, print, table};
 use ticket::control::{EventRecord, EventState};
@@ -85,7 +86,7 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
     if format == Format::Table && has_quorum {
         // Nodes that were restored from before an amendment serve only after catching up.
         if let Ok(Ok(behind)) = tokio::time::timeout(EVENT_WITHIN, restore_warnings(&connected)).await {
-            notes.extend(behind.iter().map(|what| format!("\nwarning: {what}")));
+            notes.extend(behind.iter().map(|what| format!("\nwarning: {}", names::show_event(what))));
         }
     }
     if format == Format::Table && !idle.is_empty() {
@@ -287,7 +288,8 @@ fn programs(answers: &[(NodeId, Answer)]) -> String {
 /// its payer.
 fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
     let clock = timekeeper::warning(report.wall_ahead_ms);
-    [zone_warning(report), clock, certificate_warning(report.tls, now), payer_warning(report)]
+    let halted = payer_warning(report).map(|warning| names::show(&warning));
+    [zone_warning(report), clock, certificate_warning(report.tls, now), halted]
         .into_iter()
         .flatten()
         .collect()

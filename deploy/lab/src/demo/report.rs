@@ -185,7 +185,7 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     let count = |at: &str| figures.pointer(at).and_then(Value::as_u64).unwrap_or_default();
     let [event, scheme, fault, zone] =
         ["event", "scheme", "fault", "zone_failed"].map(|field| figures[field].as_str().unwrap_or_default());
-    let mut page = format!("\nEvent {event}, scheme {scheme}, fault: {fault}\n\n");
+    let mut page = shell::names::show(&format!("\nEvent {event}, scheme {scheme}, fault: {fault}\n\n"));
     // The terminal has shown the timeline as it happened.
     if !(io::stdout().is_terminal() && io::stderr().is_terminal()) {
         let moments: String = timeline.iter().map(|moment| format!("{moment}\n")).collect();

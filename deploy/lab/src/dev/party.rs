@@ -179,7 +179,7 @@ pub(crate) async fn play(
     let outcome = build.activate(connected, schedule, &BTreeSet::new(), false).await?;
     let event =
         outcome.report.event.context(ErrorKind::Other, "the activation succeeded, but no event is active")?;
-    note(format!("event {} is active: {} slots", event.event, event.slots.len()));
+    note(format!("event {} is active: {} slots", build.title(), event.slots.len()));
     Ok(event)
 }
 

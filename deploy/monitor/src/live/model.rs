@@ -21,6 +21,7 @@ use admin::cluster::health::Layout;
 use admin::config::Cluster;
 use admin::connection::votes;
 use admin::error::Result;
+use admin::event::names::Names;
 use admin::money::payout::PayoutsReport;
 use admin::security::journal::{Act, Outcome};
 use node::event::activate::first_rules;
@@ -90,6 +91,7 @@ struct Watched {
 
 /// The last answer of every source.
 pub struct Observed {
+    pub names: Names,
     setting: Setting,
     nodes: BTreeMap<NodeId, Watched>,
     pub records: Reading<Records>,
@@ -185,6 +187,7 @@ impl Observed {
             queue: Reading::default(),
             journal: Reading::default(),
             payouts: Reading::default(),
+            names: Names::default(),
             tally: None,
             history: VecDeque::new(),
         }
@@ -285,6 +288,22 @@ impl Observed {
             commands: self.journal.figure(at, |acts| Some(commands(acts))),
         };
         picture.problems = problems::find(self, &reports, &picture, at);
+        picture
+    }
+
+    /// Draws the picture with events' names and sponsors' codes in its texts.
+    pub fn named_picture(&self, now: Now) -> Picture {
+        let mut picture = self.picture(now);
+        for command in picture.commands.value.iter_mut().flatten() {
+            command.action = self.names.apply(&command.action);
+            command.result = self.names.apply(&command.result);
+        }
+        for rule in picture.rules.value.iter_mut().flatten() {
+            rule.key = self.names.apply(&rule.key);
+        }
+        for detail in picture.problems.iter_mut().filter_map(|problem| problem.detail.as_mut()) {
+            *detail = self.names.apply(detail);
+        }
         picture
     }
 

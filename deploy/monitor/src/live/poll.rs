@@ -8,7 +8,7 @@
 //!   queue                its leaders     2 s for each 8 partitions
 //!   journal              a control node  3 s
 //!   balances, payouts    a control node  5 s, 10 s
-//!   roster               a control node  build
+//!   roster, names        a control node  build
 //!   claims               a control node  start, loss or return of a process, and end of a slot
 //! ```
 //! Invariants: no source waits for another. A viewer may make every call, and none reads the rows.
@@ -23,12 +23,14 @@ use admin::cluster::discovery::discover;
 use admin::config::Node;
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::Result;
+use admin::event::names::{Missing, Names};
 use admin::http::admin_call;
 use bytes::Bytes;
 use http::Method;
 use kvsvr::api::Kv;
 use node::cluster::zones::read_zones;
 use queue::api::Queue;
+use ticket::manifest::Roster;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
@@ -84,6 +86,7 @@ fn start(shared: &Arc<Shared>) -> JoinSet<()> {
     tasks.spawn(poll_queue(Arc::clone(shared)));
     tasks.spawn(poll_journal(Arc::clone(shared)));
     tasks.spawn(poll_build(Arc::clone(shared)));
+    tasks.spawn(poll_names(Arc::clone(shared)));
     tasks.spawn(poll_claims(Arc::clone(shared)));
     if shared.connected.cluster.payout.is_some() {
         tasks.spawn(poll_payouts(Arc::clone(shared)));
@@ -183,7 +186,10 @@ async fn poll_build(shared: Arc<Shared>) {
         let build = edition.build;
         let lacks_roster = shared.observed.lock().active_roster().is_none();
         if lacks_roster {
-            let answer = route.get(format!("/v1/builds/{edition}/roster")).await;
+            let answer = route.get::<Roster>(format!("/v1/builds/{edition}/roster")).await;
+            if let Ok(roster) = &answer {
+                shared.observed.lock().names.add_sponsors(roster);
+            }
             shared.observed.lock().roster.record(answer, shared.now().uptime, BALANCES_EVERY);
         }
         let answer = route.get(format!("/v1/builds/{build}/balances")).await;
@@ -195,6 +201,24 @@ async fn poll_build(shared: Arc<Shared>) {
         let answer = answer.map(|balances| (build, balances));
         shared.observed.lock().balances.record(answer, shared.now().uptime, BALANCES_EVERY);
         sleep(pause).await;
+    }
+}
+
+/// Reads the names of all events once for each edition, because the journal mentions past ones too.
+async fn poll_names(shared: Arc<Shared>) {
+    let mut read_in = None;
+    loop {
+        sleep(SAMPLE_EVERY).await;
+        let edition = shared.observed.lock().event().map(|event| event.edition());
+        if read_in == Some(edition) {
+            continue;
+        }
+        let Some(names) = Names::read(&shared.connected, Missing::Event).await else {
+            sleep(LIST_EVERY).await;
+            continue;
+        };
+        shared.observed.lock().names.merge(names);
+        read_in = Some(edition);
     }
 }
 

@@ -104,7 +104,7 @@ pub async fn take(
 ) -> Result<(EventRecord, bool)> {
     let Versioned { record, revision } = meant(kv, request).await?;
     ErrorKind::Refused.unless(request.event == record.event, || {
-        format!("the active event is {}, not {}; nothing was changed", record.event, request.event)
+        format!("event {} is active, not event {}; nothing was changed", record.event, request.event)
     })?;
     if let Some(meant) = request.build.filter(|meant| *meant != record.build) {
         let message =

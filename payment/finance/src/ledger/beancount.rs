@@ -58,8 +58,12 @@ impl Names {
         if plain == *code { format!("Batch-{code}") } else { format!("Batch{batch}-{plain}") }
     }
 
-    pub fn openings(&self, manifest: &Manifest) -> String {
-        let mut text = format!("; hongbao: event {}, build {}\n\n", quoted(&manifest.event), manifest.build);
+    pub fn openings(&self, manifest: &Manifest, name: &str) -> String {
+        let mut text = format!("; hongbao: event {}, build {}\n", quoted(&manifest.event), manifest.build);
+        if name != manifest.event {
+            let _ = writeln!(text, "; {}", quoted(name));
+        }
+        text.push('\n');
         let _ = writeln!(text, "{OPENED_ON} open {} CNY", self.account(Account::Cash));
         for batch in &manifest.batches {
             for account in Account::of_batch(batch.batch) {

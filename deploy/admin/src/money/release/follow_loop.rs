@@ -166,7 +166,7 @@ impl<'a> FollowLoop<'a> {
             TermsFile::of(&found).pin(signed)?;
         }
         self.follower.move_log(found.payout_log()).context(ErrorKind::Other, "copying the payout log")?;
-        tracing::warn!("event {} was amended; following goes on with {dir}", event.event);
+        tracing::warn!("event {} was amended; following goes on with {dir}", found.title());
         if self.is_renewed {
             return Ok(None);
         }

@@ -7,6 +7,7 @@ use admin::event::amend::{Recovered, recover};
 use clap::Args;
 use serde_json::json;
 use shell::hint::quoted;
+use shell::names;
 use shell::options::Place;
 use shell::output::{Format, print};
 use world::text::grouped;
@@ -39,8 +40,8 @@ pub async fn run(args: RecoverArgs, format: Format) -> Result<()> {
     print(format, &recovered, |_| {
         let out = quoted(&args.out);
         let fetched = grouped(fetched_files);
-        format!(
+        names::show(&format!(
             "{out} holds plan {edition}; {fetched} ticket files came from the nodes.\nUse --build {out} from now on, and back it up."
-        )
+        ))
     })
 }

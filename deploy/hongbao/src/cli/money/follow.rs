@@ -11,6 +11,7 @@ use admin::money::release::{self, ApprovedLimits, Ending, FollowOptions, Followe
 use admin::text::{local_time, rfc3339, span};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
+use shell::names;
 use shell::output::{Format, print};
 use shell::progress::Meter;
 use ticket::money::yuan;
@@ -49,7 +50,7 @@ pub(super) async fn run(
         "delay_ms": delay_ms,
     });
     if dry_run {
-        return print(format, &summary, |_| format!("would follow {described}"));
+        return print(format, &summary, |_| names::show(&format!("would follow {described}")));
     }
     let mut last = None;
     let meter = Meter::lines();

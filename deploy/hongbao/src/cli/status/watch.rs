@@ -21,7 +21,10 @@ pub(super) async fn run(target: &Target, format: Format) -> Result<()> {
     let is_terminal = io::stdout().is_terminal();
     while !pipes::is_output_closed() {
         tokio::time::sleep(DRAW_EVERY).await;
-        let mut picture = live.picture();
+        let mut picture = match format {
+            Format::Table => live.picture(),
+            Format::Json => live.picture_with_ids(),
+        };
         // A reader of the stream has the earlier seconds already.
         picture.history.clear();
         picture.slots.value.iter_mut().flatten().for_each(|slot| slot.trace.clear());

@@ -395,6 +395,23 @@ fn rules_that_were_changed_come_first_and_have_their_undo() {
 }
 
 #[test]
+fn people_see_a_stopped_sponsors_code_and_programs_its_number() {
+    let mut roster = roster();
+    roster.pages[0].sponsor_id = ticket::code::sponsor_id("KH001");
+    roster.pages[0].sponsor_code = Some("KH001".to_owned());
+    let key = format!("sponsor.{}", roster.pages[0].sponsor_id);
+    let mut scene = Scene::running();
+    scene.observed.names.add_sponsors(&roster);
+    let rules = &mut scene.records.event.as_mut().expect("an event").steering.rules.first;
+    rules.set(&key, "stopped").expect("a rule");
+    scene.pass(1, &ALL);
+    let has =
+        |picture: Picture, key: &str| picture.rules.value.expect("rules").iter().any(|rule| rule.key == key);
+    assert!(has(scene.observed.named_picture(scene.now()), "sponsor.KH001"));
+    assert!(has(scene.picture(), &key));
+}
+
+#[test]
 fn a_sponsors_money_is_the_sum_of_its_batches() {
     let money = Scene::running().money(600, Some([100, 0, 500]));
     let aurora = &money.sponsors[0];

@@ -10,7 +10,8 @@ use clap::Args;
 use kvsvr::api::Kv;
 use payment::payout::file::Tally;
 use serde_json::{Value, json};
-use shell::output::{Format, columns, confirm, print};
+use shell::names;
+use shell::output::{Format, confirm, print, table};
 use ticket::money::yuan;
 use ticket::user::Login;
 use world::text::grouped;
@@ -59,11 +60,14 @@ pub(super) async fn run(Retry { users, all, choice, dry_run, yes }: Retry, forma
     }
     let skipped: Vec<Value> = plan.skipped.iter().map(describe_skipped).collect();
     let shown = json!({ "dry_run": dry_run, "purses": count, "unpaid_fen": total, "skipped": skipped });
-    print(format, &shown, |shown| {
+    print(format, &shown, |_| {
         let verb = if dry_run { "would" } else { "will" };
         let mut text = format!("payers {verb} try {stake} again");
         if !plan.skipped.is_empty() {
-            text += &format!("\nnot retried:\n{}", columns(&["user", "event", "reason"], &shown["skipped"]));
+            let rows = plan.skipped.iter().map(|Skipped { user, event, reason }| {
+                [user.to_string(), names::show_event(event), reason.code().to_owned()]
+            });
+            text += &format!("\nnot retried:\n{}", table(&["user", "event", "reason"], rows));
         }
         text
     })
