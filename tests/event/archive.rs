@@ -177,10 +177,10 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
         keys.filter(|key| key.contains(&first_build[..8])).map(|key| key.split('/').nth(1)).collect();
     assert_eq!(left, ["deleted", "deleted", "ended", "past"].map(Some));
     first.run(&cluster, "reconcile run").says(7, &["was deleted", "--archive"]);
-    assert!(cluster.run("user show 404").expect(3).out.contains("event spring was deleted"));
+    assert!(cluster.run("user show 404").expect(3).out.contains(r#"event spring "A trial" was deleted"#));
     cluster
         .run(&format!("packet trace {}-1-000000000001", &first_build[..8]))
-        .says(3, &["spring was deleted"]);
+        .says(3, &[r#"spring "A trial" was deleted"#]);
 
     // The running event has lost nothing, and reconciles although the queue's counts include the first.
     cluster.win_and_open("c1", "c1", &second.session(&cluster, "late"));

@@ -327,7 +327,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     plan_outcomes(&cluster, &build);
 
     for bench in ["kv", "batch", "queue", "shake", "link", "win", "shake --use-up other"] {
-        cluster.types(&format!("bench {bench}"), &build).says(7, &["event gala is open"]);
+        cluster.types(&format!("bench {bench}"), &build).says(7, &[r#"event gala "A trial" is open"#]);
     }
 
     cluster.types("pause", &build).says(2, &["packets were issued", "yuan"]);
@@ -368,7 +368,9 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     assert_eq!(state(), "ended");
     cluster.types("refund run --build BUILD --yes", &build).says(0, &["nothing changed"]);
     check_refund(&cluster, &build);
-    cluster.types("resume --yes --event gala", &build).says(7, &["can no longer be changed"]);
+    cluster
+        .types("resume --yes --event gala", &build)
+        .says(7, &[r#"gala "A trial""#, "can no longer be changed"]);
     cluster.types("deploy activate --build BUILD --yes", &build).says(0, &["is ended"]);
 
     let next = cluster.build("finale", &[]);

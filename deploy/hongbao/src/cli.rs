@@ -272,13 +272,15 @@ pub fn main() -> ExitCode {
         _ => log.without_time().init(),
     }
     let runtime = world::blocking::runtime();
-    let outcome = runtime.context(ErrorKind::Other, "starting the async runtime").and_then(|runtime| {
+    let outcome = runtime.context(ErrorKind::Other, "starting the async runtime").map(|runtime| {
         let outcome = runtime.block_on(waiting::run(&matches, || Box::pin(run(parse()))));
+        // Looking up the names in an error needs the runtime.
+        let code = outcome.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS);
         // Tasks left behind by a failed command must not keep it from ending.
         runtime.shutdown_timeout(Duration::from_secs(2));
-        outcome
+        code
     });
-    outcome.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS)
+    outcome.unwrap_or_else(|failure| fail(&failure))
 }
 
 /// Returns the definition of the whole command line, with its help.
@@ -287,6 +289,9 @@ pub fn command() -> clap::Command {
 }
 
 fn fail(failure: &OpError) -> ExitCode {
+    if failure.is_transient() {
+        shell::names::forget_cluster();
+    }
     for line in failure.message.lines() {
         eprintln!("hongbao: {line}");
     }

@@ -17,7 +17,7 @@ use world::blocking::off_the_scheduler;
 use world::disk::{Disk, RealDisk};
 
 use crate::cluster_dir::ClusterDir;
-use crate::hint;
+use crate::{hint, names};
 
 /// Variable that names the cluster's directory if neither `--dir` nor `--cluster` is given.
 pub const DIR_VARIABLE: &str = "HONGBAO_DIR";
@@ -43,7 +43,9 @@ impl Target {
     pub fn connect(&self) -> Result<Connected> {
         let configured = self.connect_as_configured()?;
         let current = off_the_scheduler(|| Handle::current().block_on(discover(&configured)));
-        Ok(current.unwrap_or(configured))
+        let Ok(current) = current else { return Ok(configured) };
+        names::use_cluster(configured);
+        Ok(current)
     }
 
     /// Returns a client of the file's nodes, with the caller's certificate and token.
@@ -152,6 +154,7 @@ pub fn open_archive(file: &Path, dir: &Path) -> Result<(Arc<Archive>, BuildDir)>
 
 /// Tells the user if a command uses another directory than the named one, and returns the used one.
 pub fn announce(named: &Path, used: BuildDir) -> BuildDir {
+    names::add_build(&used);
     if used.path != named {
         eprintln!("hongbao: {} was amended; using {}", named.display(), used.path.display());
         hint::name_build(&used.path);

@@ -20,7 +20,8 @@ macro_rules! eprintln {
 
 /// Writes to standard error. If that fails there is nowhere to say so.
 pub fn write_error(text: &str) {
-    let _ = io::stderr().write_all(crate::hint::complete(text).as_bytes());
+    let shown = crate::names::show(&crate::hint::complete(text));
+    let _ = io::stderr().write_all(shown.as_bytes());
 }
 
 /// Standard error for the logger, which writes each record in one call.
@@ -28,7 +29,8 @@ pub struct LogWriter;
 
 impl Write for LogWriter {
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
-        write_error(&String::from_utf8_lossy(record));
+        let completed = crate::hint::complete(&String::from_utf8_lossy(record));
+        io::stderr().write_all(completed.as_bytes())?;
         Ok(record.len())
     }
 

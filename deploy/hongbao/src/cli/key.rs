@@ -97,7 +97,7 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
             let connected = keys.target.connect()?;
             let build = keys.build(&connected.event().await?)?;
             let report: KeysReport = connected.get(&format!("/v1/builds/{build}/keys")).await?;
-            print(format, &report, sentence)
+            print(format, &report, |report| shell::names::show(&sentence(report)))
         }
         KeyCommand::Revoke(operation) => operate(operation, "revoke", format).await,
         KeyCommand::Activate(operation) => operate(operation, "activate", format).await,
@@ -132,7 +132,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
                 "\npackets of a revoked node wait for reconcile, which credits those in the node's journal";
         }
         if operation.dry_run {
-            return print(format, &report, |_| preview);
+            return print(format, &report, |_| shell::names::show(&preview));
         }
         eprintln!("{preview}");
         confirm(&format!("word {verb}"), verb)?;
@@ -156,7 +156,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     if verb == "revoke" && !named.is_empty() {
         warn_of_other_events(&connected, build).await;
     }
-    print(format, &report, sentence)
+    print(format, &report, |report| shell::names::show(&sentence(report)))
 }
 
 /// Names the other events that are not over. A stolen node holds its keys for each of them.

@@ -15,6 +15,7 @@ use plan::{
     Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
+use shell::names;
 use shell::options::{logged_successor, suggest_newest};
 use shell::output::{Format, print, table};
 use shell::planner::{build, built, only_scheme, verified, verify, warned};
@@ -179,7 +180,9 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
         PlanCommand::Diff { dir, later: None } => super::amend::diff(None, &dir, format),
         PlanCommand::Diff { dir, later: Some(later) } => super::amend::diff(Some(&dir), &later, format),
         PlanCommand::Verify { dir, full, jobs } => {
-            print(format, &verify(&dir, VerifyOptions { full, jobs })?, show_verify)
+            let summary = verify(&dir, VerifyOptions { full, jobs })?;
+            names::use_directory(Some(dir));
+            print(format, &summary, |summary| names::show_event(&show_verify(summary)))
         }
         PlanCommand::Show { dir, html: true, compare, .. } => html::run(&dir, compare.as_deref()),
         PlanCommand::Show { dir, page: true, .. } => html::run_preview(&dir),

@@ -6,6 +6,7 @@ use ticket::id::BuildId;
 
 use crate::api::history::{EventList, EventSummary, Stage};
 use crate::connection::Connected;
+use crate::text::event_title;
 
 /// Returns a sentence about each deleted event, by its build. A node that cannot list events yields none.
 pub async fn notes(connected: &Connected) -> BTreeMap<BuildId, String> {
@@ -13,6 +14,7 @@ pub async fn notes(connected: &Connected) -> BTreeMap<BuildId, String> {
     let mut notes = BTreeMap::new();
     for summary in list.events.iter().filter(|it| matches!(it.state, Stage::Deleting | Stage::Deleted)) {
         let event = summary.event.clone().unwrap_or_else(|| summary.build.to_string());
+        let event = event_title(&event, summary.name.as_deref().unwrap_or_default());
         let is_namesake = |other: &EventSummary| other.build != summary.build && other.event == summary.event;
         let event = match list.events.iter().any(is_namesake) {
             true => format!("one of the events called {event} (build {})", summary.build),

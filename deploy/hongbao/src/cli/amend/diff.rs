@@ -66,7 +66,7 @@ pub fn run(from: Option<&Path>, dir: &Path, format: Format) -> Result<()> {
         Diff { event, build: manifest.build, amendment, manifest: build.digest, takes_from_users, changes };
     print(format, &diff, |diff| {
         let edition = diff.amendment.map_or("the original plan".to_owned(), |id| format!("amendment {id}"));
-        let head = format!("event {}, {edition}, manifest {}", diff.event, diff.manifest);
+        let head = format!("event {}, {edition}, manifest {}", build.title(), diff.manifest);
         format!("{head}\n\n{}", show(&diff.changes, &manifest.timezone))
     })
 }
