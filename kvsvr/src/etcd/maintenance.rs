@@ -160,7 +160,7 @@ impl maintenance_server::Maintenance for Endpoint {
 }
 
 const INSTEAD: &str = "members cannot be changed through the etcd API; to replace a lost disk, run \
-                       `hongbao kv member replace NODE --reason WHY`; to change an address, edit \
+                       hongbao's `kv member replace` with its node and your reason; to change an address, edit \
                        cluster.toml";
 
 impl Endpoint {

@@ -177,7 +177,7 @@ async fn there_is_nothing_to_downgrade_to_and_members_are_changed_elsewhere() {
         cluster.member_promote(MemberPromoteRequest { id: id(1) }).await.map(drop),
     ] {
         let refusal = changed.expect_err("it is refused");
-        assert!(refusal.message().contains("hongbao kv member replace NODE"), "{refusal}");
+        assert!(refusal.message().contains("`kv member replace` with its node"), "{refusal}");
     }
 }
 

@@ -50,7 +50,7 @@ impl fmt::Display for Algorithm {
 /// Reason why a key cannot verify tokens.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    #[error("it is a private key: give the public half (`openssl pkey -in KEY -pubout`)")]
+    #[error("it is a private key: give the public half (pipe it into `openssl pkey -pubout`)")]
     Private,
     #[error("it is not an RSA, P-256 or Ed25519 key")]
     UnsupportedType,
