@@ -34,7 +34,7 @@ use world::UnixMs;
 
 pub use self::reader::{Archive, build_of};
 pub use self::table::FORMAT as FILE_FORMAT;
-pub use self::writer::{Subject, content_digest, write};
+pub use self::writer::{Subject, is_current, write};
 use crate::deletion::Totals;
 
 const DOMAIN: &str = "hongbao/archive";
@@ -70,7 +70,7 @@ pub struct Summary {
     pub settled: Vec<u64>,
     /// Digest of the accounts and the sums of payouts, which change whenever money moves.
     pub balances: Digest,
-    /// Digest of the books and records, as [`content_digest`] computes it.
+    /// Digest of the books and records, which [`is_current`] compares with a cluster's.
     pub content: Digest,
     pub index: Digest,
     pub index_bytes: u64,

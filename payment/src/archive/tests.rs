@@ -7,19 +7,21 @@ use std::sync::Arc;
 use kvsvr::api::Kv;
 use kvsvr::testing::Injector;
 use queue::api::Queue;
-use ticket::control::{EventState, FORMAT, encode};
-use ticket::id::PacketId;
+use ticket::control::{ClaimPlace, EventState, FORMAT, encode, key_list_key};
+use ticket::id::{FileNo, PacketId, SlotNo};
 use ticket::money::Fen;
 use ticket::opening::Opening;
+use ticket::view_counts::{node_views_key, view_sum_key};
 use world::disk::{Disk, RealDisk};
 
 use super::table::{Table, TableWriter};
 use super::*;
 use crate::books::{Command, erase_command};
-use crate::deletion::{DeletionRecord, deleted_key, erased_key};
+use crate::deletion::{DeletionRecord, booked_key, deleted_key, erased_key};
+use crate::payout::mandate::{Grant, Mandate, Scope, mandate_key};
 use crate::payout::release::Releaser;
 use crate::payout::store;
-use crate::payout::testing::{held_at, login, review};
+use crate::payout::testing::{Till, held_at, login, review};
 use crate::reconcile::release::release;
 use crate::reconcile::{Sources, count_settled, reconcile};
 use crate::row::Reason;
@@ -28,6 +30,7 @@ use crate::{bulk, fund, refund};
 
 const OPENS: [(u64, usize); 5] = [(1, 0), (2, 5), (3, 9), (4, 17), (1, 31)];
 const OTHER: BuildId = BuildId([0xac; 16]);
+const PLACE: ClaimPlace = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 7, generation: 3 };
 
 fn finance() -> SigningKey {
     SigningKey::from_bytes([9; 32])
@@ -164,14 +167,67 @@ async fn a_scan_fills_its_page_across_blocks() {
 #[tokio::test(start_paused = true)]
 async fn an_archive_is_outdated_by_a_release_but_not_by_a_restart_or_another_event() {
     let scene = refunded().await;
-    let archived = open(&archived(&scene).await).expect("intact").summary().content;
-    let current = async || content_digest(&scene.kv, scene.test.build).await.expect("read");
+    let archive = open(&archived(&scene).await).expect("intact");
     scene.journal(("b1", 0), &[]).await;
     run_another_event(&scene).await;
-    assert_eq!(current().await, archived);
+    assert!(is_current(&archive, &scene.kv).await.expect("read"));
 
     release_all(&scene).await;
-    assert_ne!(current().await, archived);
+    assert!(!is_current(&archive, &scene.kv).await.expect("read"));
+}
+
+/// Writes a record, and returns true if the archive is still current.
+async fn outlasts(archive: &Archive, scene: &Scene, key: &str, value: &[u8]) -> bool {
+    scene.kv.put(key.as_bytes(), value).await.expect("written");
+    is_current(archive, &scene.kv).await.expect("read")
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_outlasts_the_late_reports_of_a_node() {
+    let scene = refunded().await;
+    let build = scene.test.build;
+    let sum = view_sum_key(build);
+    scene.kv.put(sum.as_bytes(), br#"{"format":1,"pages":{}}"#).await.expect("written");
+    let archive = open(&archived(&scene).await).expect("intact");
+
+    let views = br#"{"format":1,"pages":{"greeting":1}}"#;
+    let own = node_views_key(build, "c1".parse().expect("a node"));
+    assert!(outlasts(&archive, &scene, &own, views).await);
+    assert!(outlasts(&archive, &scene, &sum, views).await);
+    let returned = br#"{"format":1,"first":9,"at_ms":5}"#;
+    assert!(outlasts(&archive, &scene, &PLACE.return_key(build), returned).await);
+    assert!(outlasts(&archive, &scene, &booked_key(build), br#"{"format":1,"switch":1}"#).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_is_outdated_by_a_claim_a_key_list_or_a_first_mandate() {
+    let keys: [fn(BuildId) -> String; 3] = [|build| PLACE.key(build), key_list_key, mandate_key];
+    for key_of in keys {
+        let scene = refunded().await;
+        let archive = open(&archived(&scene).await).expect("intact");
+        let key = key_of(scene.test.build);
+        assert!(!outlasts(&archive, &scene, &key, b"{}").await, "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_outlasts_a_grant_but_not_the_ceiling_of_its_mandate() {
+    let scene = refunded().await;
+    let key = mandate_key(scene.test.build);
+    let grant = Grant {
+        treasurer: "ada".to_owned(),
+        scope: Scope::Release,
+        until_ms: UnixMs(9),
+        deed: String::new(),
+    };
+    let mut mandate = Mandate { grants: vec![grant], ..Till::new().await.mandate };
+    scene.kv.put(key.as_bytes(), &encode(&mandate)).await.expect("written");
+    let archive = open(&archived(&scene).await).expect("intact");
+
+    mandate.grants.clear();
+    assert!(outlasts(&archive, &scene, &key, &encode(&mandate)).await);
+    mandate.ceiling = Fen::new(7);
+    assert!(!outlasts(&archive, &scene, &key, &encode(&mandate)).await);
 }
 
 async fn release_all(scene: &Scene) {

@@ -8,19 +8,23 @@ use std::path::Path;
 
 use bytes::Bytes;
 use kvsvr::api::Kv;
-use ticket::control::{EVENT_KEY, EventRecord, FORMAT, NAME_KEY, encode};
+use ticket::control::{
+    ClaimKind, ClaimPlace, EVENT_KEY, EventRecord, FORMAT, NAME_KEY, decode, encode, exposures_key,
+};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::journal::held_chunks;
 use ticket::sign::SigningKey;
 
 use super::balances::Balances;
+use super::reader::Archive;
 use super::table::TableWriter;
 use super::{ArchiveError, JOURNALS, SignedSummary, Summary, books_key, record_key};
 use crate::books::TABLES_OF_A_BUILD;
 use crate::bulk::PAIRS_PER_PAGE;
-use crate::deletion::{Totals, journal_key_prefixes, record_prefixes};
+use crate::deletion::{Totals, booked_key, journal_key_prefixes, record_prefixes};
 use crate::keyspace;
+use crate::payout::mandate::{Mandate, mandate_key};
 use crate::reconcile::{Report, Sources, Stage, count_settled};
 
 /// The event to archive.
@@ -51,7 +55,8 @@ pub async fn write(
 
     let mut table = TableWriter::begin(sources.disk.draft(path)?)?;
     let mut copied = 0;
-    let content = walk(kv, build, subject.record, |key, value| {
+    let records = records(kv, build, subject.record).await?;
+    let content = walk(kv, build, records, |key, value| {
         copied += 1;
         if copied % PAIRS_PER_PAGE as u64 == 0 {
             sources.progress.tell(Stage::Rows, copied, None);
@@ -106,24 +111,53 @@ fn add_journals(sources: &Sources, table: &mut TableWriter) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the digest of a build's books and records in a cluster. An archive is current if its summary has
-/// the same.
-pub async fn content_digest(kv: &dyn Kv, build: BuildId) -> Result<Digest, ArchiveError> {
-    walk(kv, build, None, |_, _| Ok(())).await
+/// Returns true if the cluster has the books and records of an archive, apart from nodes' late reports and
+/// treasurers' grants. The signed digest covers those too, so they are taken from the archive.
+pub async fn is_current(archive: &Archive, kv: &dyn Kv) -> Result<bool, ArchiveError> {
+    let build = archive.summary().build;
+    let mandate = mandate_key(build);
+    let mut compared = records(kv, build, None).await?;
+    compared.retain(|key, _| !may_arrive_late(build, key));
+    for (key, archived) in records(archive, build, None).await? {
+        let is_same_mandate = key == mandate
+            && compared.get(&key).is_some_and(|stored| agree_but_for_grants(stored, &archived));
+        if is_same_mandate || may_arrive_late(build, &key) {
+            compared.insert(key, archived);
+        }
+    }
+    let content = walk(kv, build, compared, |_, _| Ok(())).await?;
+    Ok(content == archive.summary().content)
 }
 
-/// Calls `see` with the records and books of a build, in the order of an archive, and returns their digest.
+/// Returns true for a record that a node writes in its own time, which is after the refund if it was slow or
+/// cut off: its page views, its unissued records, or the note that deposits are booked. None of them moves money.
+fn may_arrive_late(build: BuildId, key: &[u8]) -> bool {
+    let key = String::from_utf8_lossy(key);
+    let is_return = matches!(ClaimPlace::parse(build, &key), Some((_, ClaimKind::Return)));
+    is_return || key.starts_with(&exposures_key(build)) || key == booked_key(build)
+}
+
+/// Compares two stored mandates. A follower gives up its grant whenever it notices the event's end.
+fn agree_but_for_grants(one: &[u8], other: &[u8]) -> bool {
+    let read = |bytes: &[u8]| {
+        let mandate: Mandate = decode("the mandate", bytes).ok()?;
+        Some(Mandate { grants: Vec::new(), ..mandate })
+    };
+    read(one).is_some_and(|one| Some(one) == read(other))
+}
+
+/// Calls `see` with these records and the books of a build, in the order of an archive, and returns their digest.
 /// The digest leaves out the event's own record, which is final, and what a restart of a node may add.
 async fn walk(
     kv: &dyn Kv,
     build: BuildId,
-    event: Option<&EventRecord>,
+    records: BTreeMap<Bytes, Bytes>,
     mut see: impl FnMut(Vec<u8>, &[u8]) -> io::Result<()>,
 ) -> Result<Digest, ArchiveError> {
     let mut undigested = Vec::from(journal_key_prefixes(build));
     undigested.extend([EVENT_KEY, NAME_KEY].map(str::to_owned));
     let mut hasher = blake3::Hasher::new();
-    for (key, value) in records(kv, build, event).await? {
+    for (key, value) in records {
         if !undigested.iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
             digest(&mut hasher, &key, &value);
         }

@@ -256,8 +256,8 @@ impl<'a> Procedure<'a> {
         Ok(())
     }
 
-    /// Gives up this treasurer's grant to release, and gives another's follower time to do so. The archive holds the
-    /// grants, so a follower that ended after it would make it outdated.
+    /// Gives up this treasurer's grant to release, and gives another's follower time to do so. The final
+    /// reconcile then reads books that nobody is changing.
     async fn end_grants(&self, patience: Duration) -> Result<()> {
         if !self.has_releaser().await? {
             return Ok(());

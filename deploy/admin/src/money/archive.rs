@@ -169,8 +169,8 @@ fn check_replaceable(build: &BuildDir, path: &Path) -> Result<()> {
 /// answer. `Conflict` if it lacks something.
 pub async fn check_current(archive: &Archive, connected: &Connected, kv: &dyn Kv) -> Result<()> {
     let build = archive.summary().build;
-    let content = Box::pin(archive::content_digest(kv, build)).await?;
-    ErrorKind::Conflict.unless(content == archive.summary().content, || {
+    let is_current = Box::pin(archive::is_current(archive, kv)).await?;
+    ErrorKind::Conflict.unless(is_current, || {
         format!("the event's books or records have changed since the archive was written: {ARCHIVE_AGAIN}")
     })?;
     let keys = issuers(kv, build).await?;
