@@ -18,6 +18,7 @@ use access::mirror::Mirror;
 use admin::config::Node;
 use admin::error::{Context, ErrorKind, Result};
 use admin::money::deletion::Clearance;
+use admin::money::release::delay;
 use bytes::Bytes;
 use kvsvr::api::Kv;
 use kvsvr::server::KvServer;
@@ -125,7 +126,9 @@ impl Janitor {
             forget_routes(&stores.queue, partition, build).await?;
         }
         // The claims may not fit one answer, so those of the known files go first.
-        for prefix in [claim_pages_of(&stores.files, build), record_prefixes(build)].concat() {
+        for prefix in
+            [claim_pages_of(&stores.files, build), record_prefixes(build), vec![delay::key(build)]].concat()
+        {
             let pairs = kv.range(prefix.as_bytes()).await?.pairs;
             for some in pairs.chunks(DROPPED_MAX) {
                 let keys = some.iter().map(|pair| String::from_utf8_lossy(&pair.key).into_owned()).collect();

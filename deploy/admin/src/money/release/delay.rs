@@ -41,7 +41,8 @@ struct DelayRecord {
     delay_ms: u64,
 }
 
-fn key(build: BuildId) -> String {
+/// Returns the key of the cluster's record. It is deleted with the event, and is in no archive.
+pub fn key(build: BuildId) -> String {
     format!("hongbao/delay/{build}")
 }
 
@@ -50,7 +51,7 @@ fn folder(build: &BuildDir) -> PathBuf {
     build.path.join("payouts")
 }
 
-fn in_ms(delay: Duration) -> u64 {
+pub(crate) fn in_ms(delay: Duration) -> u64 {
     u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -84,6 +85,9 @@ pub async fn store(kv: &dyn Kv, build: BuildId, set_ms: UnixMs, delay_ms: u64) -
     records::event_of(kv, build)
         .await?
         .context(ErrorKind::NotFound, format!("build {build} has no event"))?;
+    if payment::deletion::read(kv, build).await?.is_some() {
+        return Err(OpError::new(ErrorKind::NotFound, format!("the event of build {build} was deleted")));
+    }
     let record = DelayRecord { format: FORMAT, set_ms, delay_ms };
     let decide = |seen: Option<Versioned<DelayRecord>>| async move {
         let before = seen.map(|seen| seen.record).unwrap_or_default();
