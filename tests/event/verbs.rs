@@ -72,7 +72,8 @@ impl Desk {
 #[test]
 fn dry_runs_refusals_and_repeats_change_nothing() {
     let desk = Desk::at(DevCluster::up_without_payouts());
-    desk.types(&format!("{LAUNCH} --dry-run")).says(0, &["build the packets in build"]);
+    let tried = desk.types(&format!("{LAUNCH} --dry-run")).says(0, &["build the packets in build"]);
+    assert!(tried.err.contains("the terms are incomplete: set organiser, contact"), "{}", tried.err);
     desk.types(&format!("{LAUNCH} --scheme B")).says(2, &["it has A"]);
     desk.types(&format!("{LAUNCH} --follow")).says(2, &["pays nobody"]);
     desk.types(&LAUNCH.replace(" --start-in 0 --slot 600", "")).says(7, &["already over"]);
@@ -202,10 +203,15 @@ fn no_release_cuts_a_followers_delay_short_unless_it_is_told_to() {
     desk.types(&format!("{release} --delay 0")).expect(0);
     desk.types(FINISH).says(0, &["is finished"]);
     assert_eq!(desk.cluster.balance("1"), won);
+
+    let has_delay = || desk.cluster.run("kv get hongbao/").expect(0).out.contains("hongbao/delay/");
+    assert!(has_delay());
+    desk.types("event delete --build build --archive closing/gala.hba --yes").expect(0);
+    assert!(!has_delay(), "it goes with its event");
 }
 
 #[test]
-fn a_finish_leaves_no_grant_whose_end_would_outdate_the_archive() {
+fn a_finish_leaves_no_grant_behind() {
     let desk = Desk::at(DevCluster::up());
     desk.types(LAUNCH).expect(0);
     let follower = Background::start(&mut desk.command(&format!("{LAUNCH} --follow")));

@@ -127,7 +127,14 @@ impl Procedure<'_> {
 
     /// Obtains one approval for these steps, unless an earlier run did.
     async fn obtain_approval(&self, steps: &[AgendaStep]) -> Result<()> {
-        while let Err(refusal) = agenda::request(self.connected, self.build, steps, self.reason).await {
+        self.obtain_approval_with_delay(steps, 0).await
+    }
+
+    /// Does the same, and tells the approver the delay of the steps' follower.
+    async fn obtain_approval_with_delay(&self, steps: &[AgendaStep], delay_ms: u64) -> Result<()> {
+        while let Err(refusal) =
+            agenda::request(self.connected, self.build, steps, delay_ms, self.reason).await
+        {
             self.attendant.await_approval(self, refusal).await?;
         }
         Ok(())

@@ -19,6 +19,7 @@ use crate::event;
 use crate::event::distribute::{BuildDir, Schedule};
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
+use crate::money::release::delay::in_ms;
 use crate::security::agenda::{AgendaStep, PayLimits};
 
 /// The times at which the slots are to run.
@@ -46,6 +47,8 @@ pub struct LaunchOptions {
     pub pages: Option<ResourceDir>,
     /// True if the approval is to cover [`Procedure::follow`] too.
     pub follows: bool,
+    /// That follower's time for reviews, which the request for approval names.
+    pub delay: Duration,
 }
 
 /// Refuses a new event while another one runs. Nothing needs to be built for this check.
@@ -112,7 +115,7 @@ impl<'a> Procedure<'a> {
 
             let mut steps = vec![AgendaStep::Activate { accept: options.accept.clone() }];
             steps.extend(self.follow_step(options));
-            self.obtain_approval(&steps).await?;
+            self.obtain_approval_with_delay(&steps, in_ms(options.delay)).await?;
             self.check_in_place()?;
             if let Some(pages) = &options.pages {
                 pages.roll_out_at_once(self.connected).await?;
@@ -143,7 +146,7 @@ impl<'a> Procedure<'a> {
             self.roll_out_if_new(pages).await?;
         }
         if let Some(follow) = self.follow_step(options) {
-            self.obtain_approval(&[follow]).await?;
+            self.obtain_approval_with_delay(&[follow], in_ms(options.delay)).await?;
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
     }

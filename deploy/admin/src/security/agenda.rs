@@ -81,6 +81,9 @@ pub struct AgendaRequest {
     pub name: String,
     #[serde(default)]
     pub reason: String,
+    /// Time for which the follower is to keep each packet for a review. The approver reads it; no node enforces it.
+    #[serde(default)]
+    pub delay_ms: u64,
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -96,6 +99,7 @@ impl AgendaRequest {
             steps,
             name: dir.name(),
             reason: String::new(),
+            delay_ms: 0,
             dry_run: false,
         }
     }
@@ -138,9 +142,10 @@ pub async fn request(
     connected: &Connected,
     build: &BuildDir,
     steps: &[AgendaStep],
+    delay_ms: u64,
     reason: &str,
 ) -> Result<()> {
-    let request = AgendaRequest { reason: reason.to_owned(), ..AgendaRequest::new(build, steps) };
+    let request = AgendaRequest { reason: reason.to_owned(), delay_ms, ..AgendaRequest::new(build, steps) };
     match request.send(connected).await {
         Err(error) if is_from_older_node(&error) => {
             tracing::warn!("a node runs an earlier version, so each step may need its own approval");

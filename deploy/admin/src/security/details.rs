@@ -122,6 +122,8 @@ pub enum FigureName {
     Deadline,
     /// The least time from the first release to the deadline.
     PayoutTime,
+    /// The time for reviews between an open and its release.
+    Delay,
     Until,
     /// The most that is paid for packets which killed nodes could not journal.
     Explained,

@@ -26,6 +26,7 @@ use world::disk::RealDisk;
 use world::rng::Seed;
 use world::text::grouped;
 
+pub(super) use self::html::terms::warn_if_incomplete;
 use self::paying::{BackendArgs, PayingTime};
 use super::event::{duration, in_ms};
 use super::plan_init::{self, InitArgs};

@@ -17,7 +17,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::amend::AmendRequest;
 use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep, PayLimits};
 use admin::security::people::{ApprovalState, LONG_APPROVAL_FOR};
-use admin::text::local_time;
+use admin::text::{local_time, span};
 use kvsvr::api::Kv;
 use payment::payout::mandate::{Mandate, Terms, mandate_key};
 use payment::reconcile::follow::explained_max;
@@ -204,7 +204,7 @@ impl Judge<'_> {
         if figures.is_none() && agenda.steps.contains(&AgendaStep::Refund) {
             figures = self.describe_unopened(request.edition()).await;
         }
-        let sentence = self.sentence(&agenda, &manifest, terms.as_ref())?;
+        let sentence = self.sentence(&agenda, &manifest, terms.as_ref(), request.delay_ms)?;
         Ok(Some((Deed { sentence, figures, end: DeedEnd::Steps }, agenda)))
     }
 
@@ -254,7 +254,13 @@ impl Judge<'_> {
         }
     }
 
-    fn sentence(&self, agenda: &Agenda, manifest: &Manifest, terms: Option<&Terms>) -> Result<String> {
+    fn sentence(
+        &self,
+        agenda: &Agenda,
+        manifest: &Manifest,
+        terms: Option<&Terms>,
+        delay_ms: u64,
+    ) -> Result<String> {
         let paying = |when: &str, limits: &PayLimits| -> Result<String> {
             let unpaid =
                 "this node's cluster.toml has no table [payout]: set it on every node, and restart them";
@@ -274,6 +280,13 @@ impl Judge<'_> {
             let words = match step {
                 AgendaStep::Activate { .. } | AgendaStep::Amend | AgendaStep::Close { .. } => {
                     agenda.switch.clone().context(ErrorKind::Conflict, moved_on)?
+                }
+                AgendaStep::Follow(limits) if delay_ms > 0 => {
+                    let when = format!(
+                        "each packet {} after its open (the requester can change that delay)",
+                        span(delay_ms)
+                    );
+                    paying(&when, limits)?
                 }
                 AgendaStep::Follow(limits) => paying("packets as they are opened", limits)?,
                 AgendaStep::Release(limits) => paying("the opened packets", limits)?,

@@ -11,7 +11,7 @@ use admin::api::{Accept, Stake, Step};
 use admin::error::Result;
 use admin::money::gate::explained_sum;
 use admin::money::payout::{Payments, PayoutStep};
-use admin::security::agenda::{Agenda, AgendaStep, PayLimits};
+use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep, PayLimits};
 use admin::security::details::{
     Details, EventName, Figure, FigureName as Name, SponsorSum, StepDetails, StepKind as Kind, Worded,
 };
@@ -60,7 +60,7 @@ impl Judge<'_> {
         };
         let steps = match (proposal, agenda) {
             (Proposal::Agenda(request), Some(agenda)) => {
-                agenda.steps.iter().map(|step| facts.agenda_step(step, agenda, &request.reason)).collect()
+                agenda.steps.iter().map(|step| facts.agenda_step(step, agenda, request)).collect()
             }
             _ => vec![facts.step(proposal)],
         };
@@ -155,12 +155,15 @@ impl Facts {
         }
     }
 
-    fn agenda_step(&self, step: &AgendaStep, agenda: &Agenda, reason: &str) -> StepDetails {
+    fn agenda_step(&self, step: &AgendaStep, agenda: &Agenda, request: &AgendaRequest) -> StepDetails {
         match step {
             AgendaStep::Activate { accept } => self.activate(accept),
-            AgendaStep::Amend => self.amend(Kind::Amend, reason),
+            AgendaStep::Amend => self.amend(Kind::Amend, &request.reason),
             AgendaStep::Close { grace_ms } => self.close(*grace_ms),
-            AgendaStep::Follow(limits) => Kind::Follow.with(self.limits(limits, agenda)),
+            AgendaStep::Follow(limits) => {
+                let delay = (request.delay_ms > 0).then(|| Name::Delay.claimed().span(request.delay_ms));
+                Kind::Follow.with(self.limits(limits, agenda).into_iter().chain(delay))
+            }
             AgendaStep::Release(limits) => Kind::Release.with(self.limits(limits, agenda)),
             AgendaStep::Credit => Kind::Credit
                 .with(self.budget.map(|budget| Name::Explained.claimed().fen(explained_max(budget.fen)))),

@@ -34,7 +34,7 @@ use super::terminal::{Common, Terminal, approval_step};
 use crate::cli::deploy::{Times, guards};
 use crate::cli::event::show_event;
 use crate::cli::money::follow::progress_line;
-use crate::cli::plan::{Inputs, describe_checked};
+use crate::cli::plan::{Inputs, describe_checked, warn_if_incomplete};
 use crate::cli::{catch_up, doctor};
 
 #[derive(Debug, Args)]
@@ -106,6 +106,8 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     let has_begun = found.has_begun();
     if !has_begun {
         args.check_new(&connected, &plan).await?;
+        let terms = plan.script.campaign.as_ref().map(|campaign| campaign.terms.clone());
+        warn_if_incomplete(&terms.unwrap_or_default());
     }
     let pages = args.pages.load(Some(&inputs.budget), target, &connected).await?;
     let steps = args.steps(&connected, &found);
@@ -131,7 +133,8 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
         reason: common.why.text(),
     };
     let accept = args.accept.iter().copied().collect();
-    let options = LaunchOptions { timing: args.times.timing(), accept, pages, follows: args.follow };
+    let delay = args.delay.unwrap_or_default();
+    let options = LaunchOptions { timing: args.times.timing(), accept, pages, follows: args.follow, delay };
     let outcome = procedure.launch(&options).await?;
 
     let next = finish_command(&args.build, &summary.event) + &target.options();

@@ -173,6 +173,7 @@ export const WORDS = {
   'figure.ceiling': ['Ceiling', '付款上限'],
   'figure.backend': ['Paid through', '付款渠道'],
   'figure.deadline': ['Deadline', '付款截止'],
+  'figure.delay': ['Time for a review before each payment', '付款前的审核时间'],
   'figure.payout_time': ['Time to pay, at least', '付款期限（至少）'],
   'figure.until': ['Runs until', '持续至'],
   'figure.explained': ['Unlogged wins, at most', '宕机漏记红包上限'],

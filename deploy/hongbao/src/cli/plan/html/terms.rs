@@ -14,7 +14,7 @@ use serde::Serialize;
 use shell::options::{announce, logged_successor};
 use shell::output::{Format, print};
 use shell::planner::verified;
-use ticket::campaign::Prize;
+use ticket::campaign::{Prize, Terms};
 use ticket::notice::{Notice, Section, paragraphs};
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
@@ -40,14 +40,10 @@ pub(super) struct Published {
     en: Vec<Section>,
 }
 
-/// Runs `plan terms`. Exits with 8 if the manifest, the budget or the script was altered.
-pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
-    let newest = logged_successor(&args.dir).map(|newest| announce(&args.dir, newest).path);
-    let dir = newest.as_ref().unwrap_or(&args.dir);
-    let overview = plan::overview(&RealDisk, dir).map_err(verified)?;
-    let terms = overview.campaign().terms;
+/// Warns if the terms lack something that an organiser has to publish.
+pub(crate) fn warn_if_incomplete(terms: &Terms) {
     let required =
-        [("organiser", terms.organiser), ("contact", terms.contact), ("conditions", terms.conditions)];
+        [("organiser", &terms.organiser), ("contact", &terms.contact), ("conditions", &terms.conditions)];
     let missing: Vec<&str> =
         required.iter().filter(|(_, text)| text.is_empty()).map(|(key, _)| *key).collect();
     if !missing.is_empty() {
@@ -57,6 +53,14 @@ pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
             missing.join(", ")
         );
     }
+}
+
+/// Runs `plan terms`. Exits with 8 if the manifest, the budget or the script was altered.
+pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
+    let newest = logged_successor(&args.dir).map(|newest| announce(&args.dir, newest).path);
+    let dir = newest.as_ref().unwrap_or(&args.dir);
+    let overview = plan::overview(&RealDisk, dir).map_err(verified)?;
+    warn_if_incomplete(&overview.campaign().terms);
     let deadline = BuildDir::load(Arc::new(RealDisk), dir)?.payout_deadline()?;
     if deadline.is_none() {
         eprintln!(

@@ -1,6 +1,7 @@
 //! One approval for several steps: what it covers, for whom, and for how long.
 
 use admin::money::payout::{Payments, PayoutStep};
+use admin::security::details::FigureName;
 use payment::payout::mandate::{self, Rider, Terms};
 use payment::payout::settings::{Backend, DAY};
 use ticket::manifest::Manifest;
@@ -245,4 +246,18 @@ async fn a_ceiling_is_the_clusters_figure_and_a_repeated_export_the_requesters()
     assert_eq!(*ceiling, json!({ "name": "ceiling", "source": "cluster", "fen": 500 }));
     let repeated = &listed[id_in(&refusal)]["details"]["steps"][0]["figures"][1];
     assert_eq!(*repeated, json!({ "name": "repeated", "source": "requester", "fen": 70, "count": 2 }));
+}
+
+#[tokio::test]
+async fn the_approver_reads_a_followers_delay_in_words_and_as_a_figure() {
+    const DELAY_MS: u64 = 30 * 60_000;
+    let office = Office::new(EventState::Open).await;
+    let mut follow = agenda(BUILD, json!([{ "follow": { "ceiling": 500, "days": 3 } }]));
+    follow["delay_ms"] = json!(DELAY_MS);
+    let id = office.approve(AGENDAS, &follow).await;
+    let requests = approvals::list(&*office.kv, office.clock.now()).await.expect("read");
+    let request = &requests[&id];
+    assert!(request.deed.contains("each packet 30m after its open"), "{}", request.deed);
+    let figures = &request.details.as_ref().expect("details").steps[0].figures;
+    assert!(figures.contains(&FigureName::Delay.claimed().span(DELAY_MS)), "{figures:?}");
 }
