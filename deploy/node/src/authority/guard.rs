@@ -82,7 +82,15 @@ pub(crate) struct Guard {
 #[derive(Default)]
 struct Known {
     read_at: Option<Duration>,
+    /// Start of the last read, if it succeeded.
+    current_at: Option<Duration>,
     people: Option<Arc<People>>,
+}
+
+impl Known {
+    fn has(&self, token: Digest) -> bool {
+        self.people.as_ref().is_some_and(|people| people.values().any(|person| person.record.token == token))
+    }
 }
 
 /// An authorised call.
@@ -273,7 +281,7 @@ impl Guard {
                 certified.or_else(|| Some((ADMIN.to_owned(), PersonRole::Viewer)))
             }
             (Some(_), Some(given)) => {
-                let people = self.people().await?;
+                let people = self.people(Some(given)).await?;
                 let now = self.clock.now();
                 let mut known = people.iter().map(|(name, person)| (name, &person.record));
                 let found = known.find(|(_, person)| person.token == given && now < person.expires_ms);
@@ -296,7 +304,7 @@ impl Guard {
         let mut caller = Caller::new(name, role, head);
         if role == Treasurer && self.takes_two {
             // Reads take no treasurer, and need not wait for KvSvr.
-            let people = if head.method.is_safe() { None } else { self.people().await.ok() };
+            let people = if head.method.is_safe() { None } else { self.people(None).await.ok() };
             caller.may_be_treasurer = people.is_none() && !head.method.is_safe();
             if people.is_none_or(|people| people::treasurers(&people) >= 2) {
                 caller.role = Operator;
@@ -330,10 +338,19 @@ impl Guard {
     }
 
     /// Returns everybody who is known. When KvSvr does not answer, the last ones stay.
-    async fn people(&self) -> Result<Arc<People>> {
+    ///
+    /// A `token` that nobody has may have been added a moment ago, so the people are read again. Callers who
+    /// wait together share that read, and none is made while KvSvr fails.
+    async fn people(&self, token: Option<Digest>) -> Result<Arc<People>> {
+        let arrived = self.clock.uptime();
         let mut known = self.known.lock().await;
-        if known.read_at.is_none_or(|at| at + KNOWN_FOR <= self.clock.uptime()) {
-            match tokio::time::timeout(READ_WITHIN, people::all(&*self.kv)).await {
+        let may_be_new =
+            token.is_some_and(|token| !known.has(token)) && known.current_at.is_some_and(|at| at <= arrived);
+        let now = self.clock.uptime();
+        if may_be_new || known.read_at.is_none_or(|at| at + KNOWN_FOR <= now) {
+            let read = tokio::time::timeout(READ_WITHIN, people::all(&*self.kv)).await;
+            known.current_at = matches!(read, Ok(Ok(_))).then_some(now);
+            match read {
                 Ok(Ok(people)) => known.people = Some(Arc::new(people)),
                 _ => tracing::info!("cannot read the list of people from KvSvr"),
             }

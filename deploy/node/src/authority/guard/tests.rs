@@ -388,3 +388,12 @@ async fn only_lists_of_files_and_keys_may_be_long() {
     assert!(why.contains("at most 1 MiB"), "{status}: {why}");
     assert_eq!(scene.send(ADMIN, "PUT /v1/resources/manifest", long).await.0, 200);
 }
+
+#[tokio::test]
+async fn a_token_works_as_soon_as_it_is_added() {
+    let scene = Scene::new();
+    assert_eq!(scene.add("ada", "vic", "viewer").await.0, 403);
+    assert_eq!(scene.add(ADMIN, "ada", "treasurer").await.0, 200);
+    assert_eq!(scene.add("ada", "vic", "viewer").await.0, 200);
+    assert_eq!(scene.clock.now(), NOW);
+}
