@@ -19,6 +19,9 @@ pub use world::net::{Answer, HttpClient, HttpError};
 use crate::config::Node;
 use crate::error::{Context, ErrorKind, OpError, Result};
 
+/// The first words of the answer to an unknown call, in every release.
+const NO_ENDPOINT: &str = "the admin port has no endpoint";
+
 /// Returns a client of a node's admin port, whose messages name the node.
 pub fn client_of(net: Arc<dyn Net>, node: &Node) -> HttpClient {
     HttpClient::new(net, &node.admin).named(format!("{} ({})", node.id, node.admin))
@@ -58,7 +61,12 @@ impl OpError {
         let Ok(ErrorBody { error }) = serde_json::from_slice(&answer.body) else {
             return OpError::new(kind_of("", answer.status), format!("{path} answered {}", answer.status));
         };
-        OpError::new(kind_of(&error.code, answer.status), error.message)
+        let mut message = error.message;
+        if message.starts_with(NO_ENDPOINT) {
+            message += ", so the node probably runs an earlier version of hongbao: upgrade every node, and repeat \
+                        the command";
+        }
+        OpError::new(kind_of(&error.code, answer.status), message)
     }
 }
 
@@ -129,6 +137,16 @@ mod tests {
     use http::HeaderMap;
 
     use super::*;
+
+    #[test]
+    fn a_call_that_an_earlier_version_lacks_asks_for_an_upgrade() {
+        let words = "the admin port has no endpoint invitations for this method";
+        let (status, body) = OpError::new(ErrorKind::NotFound, words).into_answer();
+        let answer = Answer { status, headers: HeaderMap::new(), body: json_body(&body).expect("JSON") };
+        let read = OpError::from_answer("/v1/invitations", &answer);
+        assert_eq!(read.kind, ErrorKind::NotFound);
+        assert!(read.message.contains("upgrade every node"), "{read}");
+    }
 
     #[test]
     fn errors_keep_their_kind_on_the_wire() {
