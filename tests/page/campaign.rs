@@ -71,6 +71,11 @@ fn shows_the_brand(party: &mut Party) {
     browser.tap("to-rules");
     assert_eq!(browser.run("rules.innerText.includes('play money')"), true);
     assert_eq!(browser.run("terms.innerText.includes('945.60')"), true, "the sum of the budget");
+
+    let height = browser.run("banner.offsetHeight");
+    browser.run("banner.firstChild.src = 'v1/event/missing'");
+    browser.until("banner.firstChild.style.visibility === 'hidden'");
+    assert_eq!(browser.run("banner.offsetHeight"), height, "its place does not depend on the picture");
 }
 
 fn shows_sponsors_and_the_limit(party: &mut Party) {

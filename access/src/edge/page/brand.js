@@ -40,7 +40,7 @@ function paint(colours) {
 }
 
 /**
- * Shows a picture of the brand. The page does without one that a busy node refuses.
+ * Shows a picture of the brand. One that a busy node refuses leaves its place empty, so that nothing moves.
  * @param {string} id
  * @param {string | undefined} url
  * @param {string} alt
@@ -49,7 +49,8 @@ function showPicture(id, url, alt) {
   if (!url) return fill(id);
   // A balancer may serve the edge under a path.
   const src = url.replace(/^\//, '');
-  const picture = Object.assign(make('img'), { alt, src, onerror: () => picture.remove() });
+  const picture = Object.assign(make('img'), { alt, src });
+  picture.onerror = () => picture.style.setProperty('visibility', 'hidden');
   fill(id, picture);
 }
 
