@@ -20,6 +20,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("checkpoint", "reconcile/checkpoint.rs"),
     ("disk", "replica/src/identity.rs"),
     ("etcd token", "kvsvr/src/auth/token.rs"),
+    ("event", ":EVENT_FORMAT"),
     ("history", "access/src/ticket_history.rs"),
     ("hold", "purse/hold.rs"),
     ("instant list", ":INSTANT_LIST_FORMAT"),

@@ -42,6 +42,7 @@ use crate::digest::Digest;
 use crate::edition::Edition;
 use crate::id::{BuildId, FileNo, Owner, SlotNo};
 pub use crate::limits::CONTROL_FORMAT as FORMAT;
+use crate::limits::{EVENT_FORMAT, SESSIONS_FORMAT};
 use crate::sign::VerifyingKey;
 pub use crate::steering::SlotWindow;
 use crate::steering::Steering;
@@ -177,7 +178,7 @@ pub enum EventState {
 pub struct EventRecord {
     pub format: u32,
     pub event: String,
-    /// The name for people. Empty once a node of release 0.2.0 or earlier has written the record.
+    /// The name for people. Empty in format 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     pub build: BuildId,
@@ -413,7 +414,8 @@ pub fn encode<T: Serialize>(record: &T) -> Vec<u8> {
 }
 
 pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, ControlError> {
-    let newest = if key == SESSIONS_KEY { crate::limits::SESSIONS_FORMAT } else { FORMAT };
+    let newest = if key == SESSIONS_KEY { SESSIONS_FORMAT } else { FORMAT };
+    let newest = if key == EVENT_KEY || key.starts_with(PAST_PREFIX) { EVENT_FORMAT } else { newest };
     from_json(bytes, FORMAT..=newest).map_err(|reason| ControlError { key: key.to_owned(), reason })
 }
 

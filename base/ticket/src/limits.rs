@@ -6,6 +6,8 @@ use crate::id::{PACKET_ID_LEN, SERIAL_MAX};
 
 /// Format of the cluster's records (`control`).
 pub const CONTROL_FORMAT: u32 = 1;
+/// Format of an event's record while it has a name or an amendment's reason.
+pub const EVENT_FORMAT: u32 = 2;
 /// Format of the record of sessions while it has issuers (`sessions`).
 pub const SESSIONS_FORMAT_WITH_ISSUERS: u32 = 2;
 /// Format of that record while it has an allowance claim or a login URL.

@@ -4,6 +4,7 @@ pub mod activate;
 pub mod amend;
 pub(crate) mod balances;
 pub mod dead_letters;
+mod format;
 pub(crate) mod history;
 pub(crate) mod holds;
 pub(crate) mod participants;

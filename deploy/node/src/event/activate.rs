@@ -30,6 +30,7 @@ use world::{Clock, UnixMs};
 
 use crate::context::AdminContext;
 use crate::event::amend::switch::{name_under, with_windows};
+use crate::event::format::RecordFormat;
 use crate::event::{record, steer, succession};
 use crate::logins::sessions;
 use crate::peers::upgraded::VIEW_SUMS;
@@ -54,7 +55,8 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     check_not_past(request, now)?;
     let manifest = check_build(admin, request)?;
     admin.check_format(&manifest).await?;
-    let named = EventRecord { name: name_under(record, &manifest), ..record.clone() };
+    let format = RecordFormat::read(kv, manifest.format).await?;
+    let named = format.fit(EventRecord { name: name_under(record, &manifest), ..record.clone() });
     let record = &with_rules(&named, &manifest.slots, &manifest.windows, now)?;
     check_money(kv, &manifest, admin.cluster.treasurers).await?;
     let roster = admin.roster(record.build)?;

@@ -22,6 +22,7 @@ pub fn current() -> Program {
         ("checkpoint", payment::reconcile::CHECKPOINT_FORMAT),
         ("disk", replica::identity::FORMAT),
         ("etcd_token", kvsvr::AUTH_TOKEN_FORMAT.into()),
+        ("event", ticket::limits::EVENT_FORMAT),
         ("history", access::ticket_history::VERSION_WITH_PERIODS.into()),
         ("hold", payment::payout::purse::hold::FORMAT.into()),
         ("instant_list", ticket::limits::INSTANT_LIST_FORMAT.into()),
