@@ -261,7 +261,7 @@ pub fn main() -> ExitCode {
     let plain = std::env::var_os("NO_COLOR").is_some_and(|wish| !wish.is_empty());
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| shell::pipes::LogWriter)
+        .with_writer(std::io::stderr)
         .with_ansi(!plain && std::io::stderr().is_terminal())
         .with_target(false)
         // The logger would panic when it reports to standard error that standard error is closed.

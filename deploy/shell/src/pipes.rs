@@ -24,21 +24,6 @@ pub fn write_error(text: &str) {
     let _ = io::stderr().write_all(shown.as_bytes());
 }
 
-/// Standard error for the logger, which writes each record in one call.
-pub struct LogWriter;
-
-impl Write for LogWriter {
-    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
-        let completed = crate::hint::complete(&String::from_utf8_lossy(record));
-        io::stderr().write_all(completed.as_bytes())?;
-        Ok(record.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Writes to standard output. Any failure but a closed pipe, such as a full disk, is an error.
 pub fn write_output(bytes: &[u8]) -> io::Result<()> {
     let mut output = io::stdout().lock();
