@@ -52,7 +52,7 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
     within(Duration::from_secs(30), "c1 says that it is no member", || {
         let members = members();
         let problems = report(&members, "c1").map(|report| report["problems"].to_string());
-        problems.filter(|problems| problems.contains("kv member replace c1 --reason WHY"))
+        problems.filter(|problems| problems.contains("kv member replace c1 --reason 'new disk'"))
     });
     let new = report(&members(), "c1").expect("c1 answers")["disk"].clone();
     assert_ne!(lost, new, "a wiped disk came back as the old one");

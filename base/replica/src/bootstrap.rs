@@ -149,7 +149,7 @@ fn judge(
     if let Some(peer) = peers().find(|peer| peer.formed && !peer.lists_asker) {
         return Err(stuck(format!(
             "this disk ({own}) is not a member of the group, according to {}. If it replaces a lost disk, \
-             run `hongbao kv member replace {} --reason WHY`. If it is an old disk that was replaced, remove it",
+             run `hongbao kv member replace {} --reason 'new disk'`. If it is an old disk that was replaced, remove it",
             peer.member, own.node
         )));
     }

@@ -111,7 +111,7 @@ pub(crate) fn admit(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, 
         return Ok(from);
     }
     let hint = if to.node == own.member.node {
-        format!("if that disk is gone, run `hongbao kv member replace {} --reason WHY`", to.node)
+        format!("if that disk is gone, run `hongbao kv member replace {} --reason 'new disk'`", to.node)
     } else {
         "two nodes have exchanged their addresses in cluster.toml".to_owned()
     };

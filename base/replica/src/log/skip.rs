@@ -75,7 +75,7 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
         cluster = format!("{cluster}, which skips entry {index} of {group} ({digest})");
     }
     let replace =
-        format!("replace this disk with `hongbao kv member replace {} --reason WHY`", own.member.node);
+        format!("replace this disk with `hongbao kv member replace {} --reason 'new disk'`", own.member.node);
     let mut unnamed = None;
     let [from, to] = [0, u64::MAX].map(|index| keys::encode(HOST_GROUP, Kind::Skipped, index));
     scan(&*engines.log, &from, &to, |key, value| {
