@@ -23,7 +23,6 @@ use kvsvr::wire::etcdserverpb::PutRequest;
 use kvsvr::wire::etcdserverpb::kv_client::KvClient;
 use parking_lot::Mutex;
 use serde::Serialize;
-use shell::options::Target;
 use shell::output::{Format, print};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -31,10 +30,9 @@ use tonic::transport::Channel;
 use world::ZoneId;
 use world::text::grouped;
 
-use super::connect;
 use super::kv::{answer_of, etcd_clients};
 use super::load::{Measured, Tally};
-use super::rehearsal::{QUIET, leader, voters};
+use super::rehearsal::{AnyCluster, QUIET, leader, voters};
 use super::times::{Times, milliseconds};
 
 const WRITE_BEFORE: Duration = Duration::from_secs(1);
@@ -44,7 +42,7 @@ const VALUE: Bytes = Bytes::from_static(&[b'x'; 128]);
 #[derive(Clone, Debug, Args)]
 pub struct DrainArgs {
     #[command(flatten)]
-    target: Target,
+    target: AnyCluster,
     /// Number of times that the leader's zone is drained
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     drains: u32,
@@ -88,18 +86,21 @@ impl Figures {
 /// Fails with exit code 6 when a group does not move or no put succeeds, 7 when the cluster has an event or a
 /// drain is refused.
 pub async fn run(args: DrainArgs, format: Format) -> Result<()> {
-    let connected = connect(&args.target).await?;
-    let clients = etcd_clients(&connected.cluster, &voters(&connected)).await?;
+    args.target.host(async |connected| drain_repeatedly(connected, &args, format).await).await
+}
+
+async fn drain_repeatedly(connected: &Connected, args: &DrainArgs, format: Format) -> Result<()> {
+    let clients = etcd_clients(&connected.cluster, &voters(connected)).await?;
     let listen = |kind| signal(kind).context(ErrorKind::Other, "listening for signals");
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
     let interrupted = || Err(OpError::new(ErrorKind::Other, "interrupted; no zone is left drained"));
     let mut rounds = Vec::new();
     for number in 1..=args.drains {
-        let zone = leader(&connected).await?.zone();
+        let zone = leader(connected).await?.zone();
         // A signal takes effect between drains, because a cancelled drain could arrive after the undrain.
-        let measured = drain_under_load(&connected, zone, &clients, args.clients).await;
-        let undrained = set_drained(&connected, zone, false).await;
+        let measured = drain_under_load(connected, zone, &clients, args.clients).await;
+        let undrained = set_drained(connected, zone, false).await;
         let advice = format!("zone {zone} may still be drained, so run `hongbao zone undrain {zone}`");
         undrained.context(ErrorKind::Unavailable, advice)?;
         let measured = measured?;
