@@ -40,7 +40,6 @@ use world::{Clock, NodeId};
 use self::background::{Background, FOLLOWED_RECORDS};
 pub use self::environment::{Environment, Tuning};
 use self::groups::Groups;
-use self::local_queue::OwnPartitions;
 use crate::authority::direct_writes::{DirectWrites, Journalled};
 use crate::authority::people::takes_two;
 use crate::authority::rights::Checked;
@@ -111,13 +110,7 @@ impl Running {
             Groups::start(&cluster, &environment, (&host, &placement.directories), settings.quota).await?;
 
         let kv: Arc<dyn Kv> = Arc::new(placement.directories.kv_client(&cluster));
-        let queue = Arc::new(placement.directories.queue_client(&cluster)?);
-        queue.set_local(OwnPartitions::new(
-            &cluster,
-            &node,
-            environment.tls.clone(),
-            &groups.replicas.partitions,
-        ));
+        let queue = local_queue::client(&cluster, &node, &environment, &placement, &groups)?;
         let store = Arc::new(TicketStore::of(Arc::clone(&environment.disk), &node));
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);

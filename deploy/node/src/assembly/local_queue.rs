@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use admin::config::{Cluster, Node};
 use async_trait::async_trait;
-use queue::client::LocalPartitions;
+use queue::client::{LocalPartitions, QueueClient};
 use queue::partition::Partition;
 use queue::wire::PartitionError;
 use queue::wire::pb::{EnqueueReply, EnqueueRequest};
@@ -17,11 +17,27 @@ use world::net::directory::Held;
 use world::rights::PortKind;
 use world::subject::NodeRole;
 
+use super::environment::Environment;
+use super::groups::Groups;
 use crate::authority::rights::check_call;
+use crate::peers::placement::PlacementView;
 
 const ENQUEUE: &str = "/hongbao.queue.v1.Queue/Enqueue";
 
-pub(super) struct OwnPartitions {
+/// Returns the node's client of the queue, which takes the shortcut where it may.
+pub(super) fn client(
+    cluster: &Cluster,
+    node: &Node,
+    environment: &Environment,
+    placement: &PlacementView,
+    groups: &Groups,
+) -> admin::error::Result<Arc<QueueClient>> {
+    let client = placement.directories.queue_client(cluster)?;
+    client.set_local(OwnPartitions::new(cluster, node, environment.tls.clone(), &groups.replicas.partitions));
+    Ok(Arc::new(client))
+}
+
+struct OwnPartitions {
     node: NodeId,
     is_opener: bool,
     cluster: String,
@@ -30,7 +46,7 @@ pub(super) struct OwnPartitions {
 }
 
 impl OwnPartitions {
-    pub fn new(
+    fn new(
         cluster: &Cluster,
         node: &Node,
         tls: Option<Arc<Tls>>,
