@@ -33,6 +33,8 @@ pub struct Rhythm {
     /// Time at which the first of the waiting callers joined.
     waiting_since: Option<Instant>,
     awaits_tick: bool,
+    /// True if the last batch held all callers.
+    had_everybody: bool,
     under_way: usize,
     idle_from: Instant,
     crowd: Peak,
@@ -47,6 +49,7 @@ impl Rhythm {
             waiting: 0,
             waiting_since: None,
             awaits_tick: false,
+            had_everybody: false,
             under_way: 0,
             idle_from: origin,
             crowd,
@@ -70,14 +73,26 @@ impl Rhythm {
     pub fn due(&self) -> Option<Instant> {
         let since = self.waiting_since?;
         let was_idle = self.idle_from <= since;
-        let has_everybody = !self.awaits_tick && self.crowd.most() <= self.waiting;
-        Some(if was_idle || has_everybody { since } else { next_beat(self.origin, TICK, since) })
+        if was_idle || self.has_everybody() {
+            return Some(since);
+        }
+        // Callers who left together return together. A tick amid them would split them, and then both parts would
+        // wait for ticks in every round.
+        if self.had_everybody && !self.awaits_tick {
+            return Some(since + TICK);
+        }
+        Some(next_beat(self.origin, TICK, since))
+    }
+
+    fn has_everybody(&self) -> bool {
+        !self.awaits_tick && self.crowd.most() <= self.waiting
     }
 
     /// Notes that the batch leaves, and returns the number of its callers.
     pub fn leave(&mut self, now: Instant) -> usize {
         if self.waiting_since.take().is_some() {
             self.idle_from = now + TICK;
+            self.had_everybody = self.has_everybody();
         }
         self.awaits_tick = false;
         self.under_way += self.waiting;
@@ -134,13 +149,13 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_waits_for_the_tick_until_everybody_is_in_it() {
+    fn callers_who_left_together_have_a_whole_tick_to_return() {
         let origin = Instant::now();
         let mut rhythm = after_three(origin);
         assert_eq!(rhythm.due(), None);
         rhythm.join(origin + 2 * MS);
         rhythm.join(origin + 3 * MS);
-        assert_eq!(rhythm.due(), Some(origin + TICK));
+        assert_eq!(rhythm.due(), Some(origin + 2 * MS + TICK));
         rhythm.join(origin + 4 * MS);
         assert_eq!(rhythm.due(), Some(origin + 2 * MS));
     }
