@@ -437,15 +437,8 @@ fn of_queue(chance: &mut Stream) -> (Request, bool) {
         0 => {
             let partitions = pick(chance, &[0, u32::MAX]);
             let messages = vec![queue_pb::Message { route, key, dedup_id, ..queue_pb::Message::default() }];
-            (
-                Request::Enqueue(queue_pb::EnqueueRequest {
-                    partition,
-                    messages,
-                    partitions,
-                    on_tick: false,
-                }),
-                true,
-            )
+            let request = queue_pb::EnqueueRequest { partition, messages, partitions, on_tick: false };
+            (Request::Enqueue(request), true)
         }
         1 => {
             let request = queue_pb::LeaseRequest { partition, most, lease_ms: 0 };
