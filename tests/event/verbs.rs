@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tests::event::ORDER;
+use tests::people::People;
 use tests::{Background, DevCluster, Ran, eventually, path, program, run};
 
 const LAUNCH: &str =
@@ -208,6 +209,39 @@ fn no_release_cuts_a_followers_delay_short_unless_it_is_told_to() {
     assert!(has_delay());
     desk.types("event delete --build build --archive closing/gala.hba --yes").expect(0);
     assert!(!has_delay(), "it goes with its event");
+}
+
+#[test]
+fn messages_name_the_event_and_early_steps_lead_to_the_verbs() {
+    const TITLE: &str = r#"gala "A trial""#;
+    let desk = Desk::at(DevCluster::up());
+    for early in [AMEND, FINISH] {
+        desk.types(early).says(3, &["`hongbao event launch --help`"]);
+    }
+    let launched = desk.types(LAUNCH).expect(0).err;
+    assert!(launched.lines().all(|line| line.matches("A trial").count() <= 1), "{launched}");
+    assert!(!launched.contains("cluster bundle"), "{launched}");
+    desk.types("status").says(0, &[TITLE]);
+    desk.types("deploy status").says(0, &[TITLE]);
+    run(desk.command("event show").arg("A trial")).says(0, &["event gala"]);
+
+    let finish = ["`hongbao event finish --out gala-closing --build build --dir"];
+    desk.types("refund run --build build --yes").says(7, &finish);
+    desk.types("event archive --build build --out gala.hba").says(7, &finish);
+    desk.types("event delete --build build --archive gala.hba --yes").says(3, &finish);
+    desk.types("deploy amend --build build --yes").says(2, &["`hongbao plan amend --help`"]);
+    desk.types("payout status").says(0, &["`hongbao reconcile run --release --build build --dir"]);
+
+    let mut people = People { cluster: desk.cluster };
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    let folder = path(desk.folder.path());
+    let steps = format!("take these steps in event {TITLE}");
+    let asked =
+        people.types("ada", &format!("event finish --build {folder}/build --out {folder}/closing --yes"));
+    asked.says(7, &[&steps, "these slots were not over: first, second"]);
+    people.types("ada", "audit tail").says(0, &[&steps]);
 }
 
 #[test]

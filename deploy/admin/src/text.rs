@@ -17,6 +17,16 @@ pub fn event_title(id: &str, name: &str) -> String {
     printable_line(&format!("{id} \"{name}\""))
 }
 
+/// Suggests the command that finishes an event. The shell adds the build directory.
+pub(crate) fn finish_hint(event: &str) -> String {
+    format!("`hongbao event finish --out {}`", closing_folder(event))
+}
+
+/// Proposes a folder for the files of `event finish`, quoted for a shell.
+pub fn closing_folder(event: &str) -> String {
+    shell_word(&format!("{event}-closing"))
+}
+
 /// Quotes a path for a shell, if it needs that.
 pub fn quoted(path: &Path) -> String {
     shell_word(&path.to_string_lossy())

@@ -17,6 +17,7 @@ pub mod instant;
 pub mod language;
 pub mod login;
 pub mod names;
+pub mod nearby;
 pub mod options;
 pub mod output;
 pub mod planner;

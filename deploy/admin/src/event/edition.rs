@@ -97,7 +97,7 @@ impl BuildDir {
                 amendment.base == event.manifest && !event.steering.withdrawn.contains(&amendment.id);
             is_planned.then(|| format!("`{command}` applies a planned one"))
         };
-        let mut hints = vec!["make one with `hongbao plan amend`".to_owned()];
+        let mut hints = vec!["to make one, see `hongbao plan amend --help`".to_owned()];
         hints.extend(editions.iter().filter_map(hint));
         hints.join("\n")
     }

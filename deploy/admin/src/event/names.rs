@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use ticket::code::is_derived;
+use ticket::code::{is_derived, sponsor_id};
 use ticket::control::EventRecord;
 use ticket::edition::Edition;
 use ticket::id::BuildId;
@@ -167,6 +167,12 @@ impl SponsorCodes {
             return SponsorCodes::default();
         };
         SponsorCodes::of(&roster)
+    }
+
+    /// Takes the code from a journal's action, such as `stop sponsor KH001`. It outlasts the event's roster.
+    pub fn in_action(action: &str) -> SponsorCodes {
+        let named = action.split_once(" sponsor ").map(|(_, code)| (sponsor_id(code), code.to_owned()));
+        SponsorCodes(named.into_iter().collect())
     }
 
     fn of(roster: &Roster) -> SponsorCodes {

@@ -29,6 +29,7 @@ use crate::event::distribute::BuildDir;
 use crate::event::issues::Chunks;
 use crate::money::restored::check_caught_up;
 use crate::money::{Money, gate};
+use crate::text::finish_hint;
 
 const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive --out FILE`";
 
@@ -60,7 +61,13 @@ pub fn verify(disk: &dyn Disk, path: &Path, signer: &VerifyingKey) -> Result<Arc
 
 /// Does the same for the archive of a build directory. `Refused` if it belongs to another one.
 pub fn open(build: &BuildDir, path: &Path) -> Result<Arc<Archive>> {
-    let archive = verify(&*build.disk, path, &build.signer)?;
+    let archive = verify(&*build.disk, path, &build.signer).map_err(|mut error| {
+        if error.kind == ErrorKind::NotFound {
+            let finish = finish_hint(&build.manifest.event);
+            error.message += &format!("\nIf there is no archive yet, {finish} ends the event and writes one");
+        }
+        error
+    })?;
     let summary = archive.summary();
     ErrorKind::Refused.unless((summary.build, summary.manifest) == (build.manifest.build, build.digest), || {
         format!(
@@ -105,8 +112,8 @@ impl Refunded {
         match &record {
             Some(EventRecord { event, state, .. }) => {
                 ErrorKind::Refused.unless(*state == EventState::Ended, || {
-                    let hint = "close it, credit its packets, and run `hongbao refund run` first";
-                    format!("event {event} is {}, not ended: {hint}", state.name())
+                    let finish = finish_hint(event);
+                    format!("event {event} is {}, not ended: {finish} ends and archives it", state.name())
                 })?;
             }
             None => {

@@ -139,8 +139,8 @@ pub async fn check_kept(kv: &dyn Kv, build: BuildId) -> Result<()> {
     let event = deleted.map(|deleted| deleted.record.event);
     ErrorKind::Refused.unless(event.is_none(), || {
         format!(
-            "event {} (build {build}) was deleted: read its archive with --archive, or build the plan \
-             again for a new event",
+            "event {} (build {build}) was deleted: `hongbao event archive --help` names the commands \
+             that read it with --archive. For a new event, build the plan again",
             event.unwrap_or_default()
         )
     })

@@ -23,7 +23,7 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event;
 use crate::security::journal::End;
 use crate::security::people::MoneyStep;
-use crate::text::local_time;
+use crate::text::{finish_hint, local_time};
 
 /// After this long no opener acts on what it knew: its view is too old, and its last open has ended.
 const OPENERS_STALE_AFTER: Duration = Duration::from_millis(STALE_MS_MAX + 10_000);
@@ -136,8 +136,10 @@ pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
     check_closed(event)?;
     if event.accepts_opens(now) {
         let until = event.opens_until_ms.map(|at| local_time(at, &event.timezone)).unwrap_or_default();
+        let finish = finish_hint(&event.event);
         let message = format!(
-            "the packets of event {} can be opened until {until}. Do these steps in order:\n\
+            "the packets of event {} can be opened until {until}.\n\
+             Run {finish}, or do these steps in order:\n\
              1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
              2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
              3. Repeat `hongbao refund run`.",
@@ -151,8 +153,10 @@ pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
 /// Refuses to refund an event that is open or paused, and lists the missing steps in their order.
 fn check_closed(event: &EventRecord) -> Result<()> {
     ErrorKind::Refused.unless(matches!(event.state, EventState::Closed | EventState::Ended), || {
+        let finish = finish_hint(&event.event);
         format!(
-            "event {} is {}, and only a closed event can be refunded. Do these steps in order:\n\
+            "event {} is {}, and only a closed event can be refunded.\n\
+             Run {finish}, or do these steps in order:\n\
              1. Close it with `hongbao deploy close`, and wait for its grace period to end.\n\
              2. Credit its pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
              3. Repeat `hongbao refund run`.",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::names::SponsorCodes;
 use admin::security::journal::{self, Act, Command, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
@@ -104,7 +105,9 @@ async fn joined(target: &Target, export: Option<&Path>) -> Result<Vec<String>> {
 
 /// Returns a command's action and its changes as people see them, with names and codes.
 fn described(Act { action, end, .. }: &Act) -> [String; 2] {
-    let changes = if end.changes.is_empty() { end.message.clone() } else { end.changes.join("\n") };
+    let codes = SponsorCodes::in_action(action);
+    let changes: Vec<String> = end.changes.iter().map(|change| codes.apply(change)).collect();
+    let changes = if changes.is_empty() { end.message.clone() } else { changes.join("\n") };
     [names::show(action), names::show(&changes)]
 }
 

@@ -318,7 +318,8 @@ fn show_copies(roster: &Roster, copies: &[NodeCopies], format: Format) -> Result
         let rows = copies.iter().map(|NodeCopies { node, expected, verified, .. }| {
             [node.to_string(), expected.to_string(), verified.to_string()]
         });
-        table(&["node", "files expected", "verified"], rows)
+        let title = shell::names::show(&format!("event {} (build {})", roster.event, roster.build));
+        format!("{title}\n{}", table(&["node", "files expected", "verified"], rows))
     })?;
     let warnings = copies::judge(copies, roster)?;
     warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));

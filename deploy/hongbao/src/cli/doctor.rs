@@ -350,7 +350,7 @@ fn check_machines(
         (it.descriptors < DESCRIPTORS_MIN).then(what)
     });
     warn("wrapping", "no node stores an unwrapped key", &|it| {
-        let cure = "give it a wrap_command, repeat `deploy keys` and `cluster bundle`, and restart it with its bundle";
+        let cure = "before it holds real money, give it a wrap_command (docs/operating/keys.md)";
         (0 < it.plain_keys).then(|| format!("it stores unwrapped keys on its disk: {cure}"))
     });
     let in_ms = |sync_us: u64| format!("{:.1} ms", sync_us as f64 / 1_000.0);

@@ -36,7 +36,7 @@ pub(super) enum EventsCommand {
     List(Target),
     /// Show an event's state, slots, sponsors' money and amendments, and the next command
     Show {
-        /// Id of the event or of its build [default: the newest event]
+        /// Id or name of the event, or id of its build [default: the newest event]
         #[arg(value_name = "EVENT", conflicts_with = "build")]
         event: Option<String>,
         /// Build directory or build id
@@ -81,17 +81,24 @@ pub(super) fn build_named(named: &Path) -> Result<BuildId> {
     }
 }
 
-/// Returns the newest build that has this id, or whose event has it.
+/// Returns the newest build that has this id, or whose event has it. Otherwise it is taken for a name.
 async fn find(connected: &Connected, id: Option<&str>) -> Result<BuildId> {
     let EventList { events, .. } = connected.get("/v1/events").await?;
     let Some(id) = id else { return Ok(events.first().context(ErrorKind::NotFound, NO_EVENT)?.build) };
-    let mut named = events.iter().filter(|it| it.event.as_deref() == Some(id) || it.build.to_string() == id);
+    let has_id = |it: &EventSummary| it.event.as_deref() == Some(id) || it.build.to_string() == id;
+    let is_id = events.iter().any(has_id);
+    let mut named =
+        events.iter().filter(|it| if is_id { has_id(it) } else { it.name.as_deref() == Some(id) });
     let newest = named.next().context(
         ErrorKind::NotFound,
         format_args!("this cluster has no event or build {id:?}: see `hongbao event list`"),
     )?;
+    let shared = if is_id { "id" } else { "name" };
     for earlier in named {
-        eprintln!("hongbao: an earlier event has the same id; to see it, pass --build {}", earlier.build);
+        eprintln!(
+            "hongbao: an earlier event has the same {shared}; to see it, pass --build {}",
+            earlier.build
+        );
     }
     Ok(newest.build)
 }

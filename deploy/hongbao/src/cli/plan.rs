@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::text::{local_time, shell_word};
+use admin::text::{event_title, local_time, shell_word};
 use clap::{Args, Subcommand};
 use lab::bench::capacity::{self, Figures};
 use plan::{
@@ -433,10 +433,8 @@ pub(super) fn show(shown: &Shown, batches: bool) -> String {
     let head = ["slot", "start", "end", "files", "logo", "picture", "video", "packets", "yuan"];
     let slots = table(&head, rows);
     let promises = promises(&shown.pages);
-    let mut text = format!(
-        "{} ({}) scheme {} build {}\n{slots}{promises}",
-        shown.event, shown.name, shown.scheme, shown.build
-    );
+    let title = event_title(&shown.event, &shown.name);
+    let mut text = format!("{title} scheme {} build {}\n{slots}{promises}", shown.scheme, shown.build);
     if batches {
         let rows = shown.batches.iter().map(|batch| {
             let [min, max] = [batch.min_fen, batch.max_fen].map(|fen| fen.to_string());

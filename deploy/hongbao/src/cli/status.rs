@@ -75,6 +75,8 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
         // Nodes count as serving during a pause, although nobody wins, so the pause needs a warning.
         let active = tokio::time::timeout(EVENT_WITHIN, admin::event::active(&connected)).await;
         if let Some((event, now)) = active.into_iter().flatten().next() {
+            let title = event_title(&event.event, &event.name);
+            notes += &format!("\nEvent {title} is {}.", event.state_at(now).name());
             notes += &pause_warning(&event, now);
             notes.extend(
                 rule_warnings(&connected, &event, now).await.iter().map(|what| format!("\nwarning: {what}")),

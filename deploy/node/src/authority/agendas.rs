@@ -202,7 +202,10 @@ impl Judge<'_> {
         };
         let mut figures = switch.and_then(|switch| switch.figures);
         if figures.is_none() && agenda.steps.contains(&AgendaStep::Refund) {
-            figures = self.describe_unopened(request.edition()).await;
+            let unopened = self.describe_unopened(request.edition()).await;
+            let unfinished = event.as_ref().and_then(|event| describe_unfinished(event, self.now));
+            figures =
+                unopened.into_iter().chain(unfinished).reduce(|first, second| format!("{first}; {second}"));
         }
         let sentence = self.sentence(&agenda, &manifest, terms.as_ref(), request.delay_ms)?;
         Ok(Some((Deed { sentence, figures, end: DeedEnd::Steps }, agenda)))
@@ -302,6 +305,13 @@ impl Judge<'_> {
             steps.join("; ")
         ))
     }
+}
+
+/// Names the slots that a finish would cut short, if there are any.
+fn describe_unfinished(event: &EventRecord, now: UnixMs) -> Option<String> {
+    let unfinished = event.slots.iter().filter(|slot| now < slot.end_ms);
+    let ids: Vec<&str> = unfinished.map(|slot| slot.id.as_str()).collect();
+    (!ids.is_empty()).then(|| format!("these slots were not over: {}", ids.join(", ")))
 }
 
 fn sums(ceiling: Fen) -> String {

@@ -17,7 +17,9 @@ const BEFORE_PROSE: [&str; 12] =
 /// Words that follow "event" in a sentence, and are not taken for ids.
 const AFTER_PROSE: [&str; 6] = ["is", "was", "has", "can", "runs", "time"];
 /// Words after which the rest of a line is a person's text.
-const BEFORE_REASON: [&str; 3] = ["reason", "reason:", "request:"];
+const BEFORE_REASON: [&str; 2] = ["reason", "reason:"];
+/// The phrase before the reason of a treasurer who declines.
+const DECLINED: &str = " declined the request:";
 /// The journal's note of an activation, which goes on with `BEFORE -> AFTER`.
 const ACTIVATION: &str = "active event: ";
 const PUNCTUATION: [char; 6] = [',', ':', ';', '.', ')', '\n'];
@@ -42,6 +44,7 @@ pub(super) fn find(line: &str) -> Vec<Mention<'_>> {
     if line.starts_with('│') {
         return mentions;
     }
+    let line = line.split_once(DECLINED).map_or(line, |(own_words, _)| own_words);
     let mut before = [""; 2];
     let mut open_quote = None;
     let mut has_name = false;

@@ -34,6 +34,20 @@ fn a_name_follows_its_event_or_build_once_in_a_line() {
 }
 
 #[test]
+fn a_request_for_approval_gets_names_and_codes() {
+    let request = |deed: &str| format!("a second treasurer must approve this request: {deed}.");
+    for deed in [
+        format!("take these steps in event gala^, accepting no finding: (1) close event gala (build {GALA})"),
+        format!("delete event gala^ (build {GALA}) for good"),
+        format!("credit or turn down all pending packets of build {GALA}^"),
+    ] {
+        check(&names(), &request(&deed));
+    }
+    let amendment = request(&format!("apply it (sponsor {SPONSOR} deposits)"));
+    assert_eq!(names().apply(&amendment), amendment.replace(&SPONSOR.to_string(), "KH001"));
+}
+
+#[test]
 fn commands_paths_and_peoples_text_stay_and_need_no_look_up() {
     for text in [
         "add --event gala, or run `hongbao audit search event gala now`",
@@ -73,6 +87,13 @@ fn a_sponsors_code_replaces_its_number() {
     let text = format!("stop sponsor {SPONSOR}; sponsor.{SPONSOR}: none -> stopped");
     assert_eq!(names().apply(&text), "stop sponsor KH001; sponsor.KH001: none -> stopped");
     assert_eq!(Names::default().missing(&text), BTreeSet::from([Missing::Sponsor(SPONSOR)]));
+}
+
+#[test]
+fn a_journals_entry_supplies_the_code_that_its_command_names() {
+    let change = format!("sponsor.{}: none -> stopped", sponsor_id("KH 1"));
+    assert_eq!(SponsorCodes::in_action("stop sponsor KH 1").apply(&change), "sponsor.KH 1: none -> stopped");
+    assert_eq!(SponsorCodes::in_action("stop sponsor KH 2").apply(&change), change);
 }
 
 #[test]

@@ -55,7 +55,10 @@ pub fn run(from: Option<&Path>, dir: &Path, format: Format) -> Result<()> {
             succession::changes(&earlier, manifest)
         }
         None => {
-            let why = format_args!("{} is no amendment: make one with `hongbao plan amend`", dir.display());
+            let why = format_args!(
+                "{} is no amendment: to make one, see `hongbao plan amend --help`",
+                dir.display()
+            );
             manifest.amendment().context(ErrorKind::Invalid, why)?.changes.clone()
         }
     };

@@ -1,18 +1,17 @@
 //! Names the next command in an event's life.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use admin::api::history::{EventDetails, Stage};
 use admin::connection::Connected;
-use admin::event::distribute::BuildDir;
 use admin::lifecycle::wait::{Unpaid, Wait};
 use admin::money::payout;
-use admin::text::local_time;
+use admin::text::{closing_folder, local_time};
 use shell::hint::quoted;
+use shell::nearby;
 use shell::options::Target;
 use ticket::id::BuildId;
-use world::disk::{Disk, RealDisk};
+use world::disk::RealDisk;
 
 /// The word that stands for a build directory that was not found. `shell::hint` puts it into words.
 const SOMEWHERE: &str = "DIR";
@@ -25,11 +24,7 @@ pub(crate) struct NextStep {
 
 /// Returns the command that finishes an event.
 pub(super) fn finish_command(build: &Path, event: &str) -> String {
-    format!(
-        "hongbao event finish --build {} --out {}",
-        quoted(build),
-        quoted(Path::new(&format!("{event}-closing")))
-    )
+    format!("hongbao event finish --build {} --out {}", quoted(build), closing_folder(event))
 }
 
 pub(super) fn delete_command(build: &Path, archive: &Path) -> String {
@@ -39,31 +34,6 @@ pub(super) fn delete_command(build: &Path, archive: &Path) -> String {
 /// Returns the place of an event's archive among the files of `event finish`.
 pub(super) fn archive_in(out: &Path, event: &str) -> PathBuf {
     out.join(format!("{event}.hba"))
-}
-
-/// Lists the entries of a folder. The empty path is the working directory.
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    let names = RealDisk.list(&Path::new(".").join(folder)).unwrap_or_default();
-    names.into_iter().map(|name| folder.join(name)).collect()
-}
-
-/// Lists the places where an event's files may be: beside the `named` directory, and two levels from here.
-fn nearby(named: Option<&Path>) -> Vec<PathBuf> {
-    let here = entries(Path::new(""));
-    let below = here.iter().flat_map(|folder| entries(folder));
-    let beside = named.and_then(Path::parent).map(entries).unwrap_or_default();
-    named.map(Path::to_owned).into_iter().chain(beside).chain(here.iter().cloned()).chain(below).collect()
-}
-
-/// Finds a directory from which the commands reach the plan in force.
-fn find_directory(places: &[PathBuf], details: &EventDetails) -> Option<PathBuf> {
-    let was_applied = |id| details.amendments.iter().any(|applied| applied.id == id);
-    let mut builds = places.iter().filter_map(|path| BuildDir::load(Arc::new(RealDisk), path).ok());
-    let found = builds.find(|found| {
-        found.manifest.build == details.summary.build
-            && found.manifest.edition().amendment.is_none_or(was_applied)
-    });
-    found.map(|found| found.path)
 }
 
 fn find_archive(places: &[PathBuf], event: &str, build: BuildId) -> Option<PathBuf> {
@@ -104,8 +74,8 @@ impl NextStep {
     ) -> NextStep {
         let summary = &details.summary;
         let event = summary.event.clone().unwrap_or_else(|| summary.build.to_string());
-        let places = nearby(named);
-        let directory = find_directory(&places, details);
+        let places = nearby::places(named);
+        let directory = nearby::find_directory(&places, details);
         let build = directory.as_deref().unwrap_or(Path::new(SOMEWHERE));
         let archive = find_archive(&places, &event, summary.build);
         let delete = delete_command(build, archive.as_deref().unwrap_or(Path::new("FILE")));

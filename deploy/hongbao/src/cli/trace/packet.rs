@@ -51,6 +51,7 @@ pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
     };
     let name = match &roster {
         Some(roster) if format == Format::Table => {
+            shell::nearby::suggest_directory(&connected, Some(roster.build)).await;
             event_name(&connected, Some(roster.build)).await.unwrap_or_default()
         }
         _ => String::new(),

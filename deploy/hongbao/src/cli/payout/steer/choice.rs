@@ -49,6 +49,18 @@ impl Choice {
         crate::cli::catch_up::if_behind(&connected, &build).await
     }
 
+    /// Looks for the directory that suggestions need, if none was named and only one build can be meant.
+    pub async fn suggest_directory(&self, connected: &Connected, report: &PayoutsReport) {
+        let build = match report.builds.as_slice() {
+            [] if self.event.is_none() => None,
+            [only] => Some(only.mandate.terms().build),
+            _ => return,
+        };
+        if self.build.is_none() {
+            shell::nearby::suggest_directory(connected, build).await;
+        }
+    }
+
     fn selection(&self) -> Result<Selection> {
         let dir = self.build.as_ref().map(|dir| BuildDir::load(Arc::new(RealDisk), dir)).transpose()?;
         Ok(Selection { event: self.event.clone(), build: dir.map(|dir| dir.manifest.build) })

@@ -62,6 +62,9 @@ pub(super) async fn run(Status { choice, stuck, limit }: Status, format: Format)
         "payers": payers.iter().map(describe_payer).collect::<Vec<_>>(),
         "builds": builds,
     });
+    if format == Format::Table {
+        choice.suggest_directory(&connected, &report).await;
+    }
     print(format, &status, show)
 }
 
