@@ -75,7 +75,7 @@ fn the_benchmark_of_a_growing_store_goes_on_with_padded_stores() {
     let steps = bench("stored --packets 300 --steps 2 --pad-to 90000");
     assert_eq!([0, 1].map(|step| number(&steps[step], "stored")), [300, 90_300]);
     let bytes_per_packet = number(&steps[1], "disk_bytes") / 90_300;
-    assert!((70..200).contains(&bytes_per_packet), "{steps}");
+    assert!((90..200).contains(&bytes_per_packet), "{steps}");
 }
 
 #[test]

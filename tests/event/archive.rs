@@ -217,7 +217,7 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
         .run(&format!("{delete} --accept unreleased --reason cash --dry-run"))
         .says(0, &["would delete"]);
     event.pay(&people.cluster);
-    people.cluster.run(&delete).says(4, &["repeat `hongbao event archive --out /"]);
+    people.cluster.run(&delete).says(4, &["repeat `hongbao event archive --out /", " --build /"]);
 
     people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
     let archived = event.run(&people.cluster, "event archive --out FILE -o json").expect(0).json();

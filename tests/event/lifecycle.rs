@@ -388,7 +388,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
 
 /// Revokes a node's keys: the next event waits for somebody to say that the key which nodes share is another one.
 fn begin_after_a_leak(cluster: &DevCluster, next: &Path) {
-    assert!(cluster.run("key revoke b1 --yes").expect(0).err.contains("tls revoke"));
+    assert!(cluster.run("key revoke b1 --yes").expect(0).err.contains("hongbao tls revoke"));
     for line in ["deploy keys --build BUILD", "deploy push --build BUILD"] {
         cluster.types(line, next).expect(0);
     }
