@@ -173,10 +173,12 @@ export async function watchMoney() {
       isMoneyStale = false;
       const answer = await attempt(client.payout());
       const sums = shownSums;
+      // A purse can show a release before the list does.
+      const isListBehind = sums !== listedSums || (awaitsRelease && sums !== '');
       if (answer instanceof Refusal) {
         if (!answer.retryable) return;
         isMoneyStale = true;
-      } else if (sums !== listedSums && (await listAgain())) {
+      } else if (isListBehind && (await listAgain())) {
         listedSums = sums;
       }
     }
