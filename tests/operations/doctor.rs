@@ -90,12 +90,34 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     cluster.run("doctor").says(10, &["not ready for an event: nodes"]);
 }
 
+fn openssl(cluster: &DevCluster, words: &str) {
+    let folder = Path::new(cluster.dir()).join("tls");
+    tests::run(Command::new("openssl").args(words.split(' ')).current_dir(folder)).expect(0);
+}
+
+#[test]
+fn an_edge_certificate_that_expires_or_lacks_its_key_is_reported_and_stops_no_command() {
+    let cluster = DevCluster::up();
+    openssl(&cluster, "ecparam -name prime256v1 -genkey -noout -out edge.key");
+    openssl(&cluster, "req -x509 -days 5 -subj /CN=edge -key edge.key -out edge.crt");
+    let warning = "a1: edge.crt expires in 4 days: replace it";
+    let said = eventually("a1 has loaded the certificate", || {
+        Some(complaints(&cluster, "", 0).join("\n")).filter(|said| said.contains(warning))
+    });
+    assert!(!said.contains("tls issue"), "{said}");
+    cluster.run("tls show").says(0, &["a1: the date is that of edge.crt"]);
+
+    openssl(&cluster, "ecparam -name prime256v1 -genkey -noout -out edge.key");
+    eventually("a1 has seen the other key", || {
+        cluster.run("status").expect(0).out.contains("a1: its new certificates are not in use").then_some(())
+    });
+}
+
 #[test]
 fn the_doctor_warns_of_an_rsa_certificate_at_the_edge() {
     let cluster = DevCluster::up();
     let request = "req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=edge -keyout edge.key -out edge.crt";
-    let folder = Path::new(cluster.dir()).join("tls");
-    tests::run(Command::new("openssl").args(request.split(' ')).current_dir(folder)).expect(0);
+    openssl(&cluster, request);
     let warning = "warn certificates: a1: its certificate for users has an RSA key";
     eventually("a1 has loaded the certificate", || {
         complaints(&cluster, "", 0).into_iter().find(|line| line.starts_with(warning))

@@ -65,7 +65,7 @@ pub use serve::{serve, serve_streams};
 pub use source::Source;
 pub use tcp::{ResolvingNet, TcpNet, incoming};
 pub use threads::{Line, UserThreads, at_home};
-pub use tls::{HttpVersion, Security, Tls, check_key_pair};
+pub use tls::{HttpVersion, PublicCertificate, Security, Tls, check_key_pair};
 pub use tls_net::{AppNet, TlsNet};
 pub use transport::{CONNECT_TIMEOUT, Connection, Incoming, Net};
 pub use tunnel::{Proxy, ProxyError};

@@ -21,6 +21,7 @@ use ticket::login::IssuerSettings;
 use ticket::manifest::Manifest;
 use ticket::money::{self, Fen};
 use ticket::sessions::{SessionKey, SessionRecord};
+use world::net::PublicCertificate;
 use world::{NodeId, UnixMs, ZoneId};
 
 pub use self::resources::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
@@ -132,6 +133,9 @@ pub struct TlsReport {
     pub certificate: Digest,
     /// Earliest expiry of its certificates.
     pub expires_ms: UnixMs,
+    /// The certificate that expires then, unless it is one of the cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_first: Option<PublicCertificate>,
     /// True if it also accepts connections without TLS.
     pub takes_plain: bool,
     /// True if the certificate files on its disk differ from those in use.

@@ -1,7 +1,7 @@
 //! Threads that serve only users, one for each processor (docs/design/edge.md).
 //!
 //! ```text
-//!   home runtime                           Raft, queue, claims, operators <── at_home: opens, lists, disks
+//!   home runtime                           Raft, queue, claims, operators <── at_home: late opens, lists, disks
 //!   handshakes    accept, TLS ──┐                                                │
 //!   users' threads              └── a connection's task, for life ───────────────┘
 //! ```

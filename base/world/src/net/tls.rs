@@ -18,11 +18,12 @@
 //! certificate.
 
 pub(super) mod dial;
+mod files;
 mod revocation;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,13 +44,15 @@ use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+pub use self::files::PublicCertificate;
+use self::files::{File, Files, content, facts, private_key, unfit, wrong};
 use self::revocation::RevocationCheck;
 use super::certificate::{Certificate, chain};
 use super::identity::{Fingerprint, PeerIdentity, Revoked, refused};
 use super::transport::Connection;
+use crate::UnixMs;
 use crate::disk::Disk;
 use crate::subject::Subject;
-use crate::{UnixMs, wrap};
 
 #[cfg(test)]
 mod tests;
@@ -187,6 +190,7 @@ struct Keys {
     office: Acceptors,
     own: Certificate,
     expires: UnixMs,
+    expires_first: Option<PublicCertificate>,
     edge_is_rsa: bool,
 }
 
@@ -208,7 +212,7 @@ impl Tls {
     ) -> io::Result<Arc<Tls>> {
         let files = Files::read(&*disk, folder, name);
         let revoked = Revoked::default();
-        let keys = Arc::new(files.keys(name, cluster, &revoked)?);
+        let keys = Arc::new(Keys::from_files(&files, name, cluster, &revoked)?);
         let loaded =
             Mutex::new(Loaded { looked: Instant::now(), files: files.digest(), is_behind: false, keys });
         let folder = folder.to_owned();
@@ -234,6 +238,11 @@ impl Tls {
     /// Returns the earliest expiry among the certificates here that peers must trust.
     pub fn expires(&self) -> UnixMs {
         self.keys().expires
+    }
+
+    /// Returns the certificate that [`Tls::expires`] is about; `None` if it is one of the cluster's.
+    pub fn expires_first(&self) -> Option<PublicCertificate> {
+        self.keys().expires_first
     }
 
     /// Returns true if users' ports present a certificate with an RSA key.
@@ -282,7 +291,7 @@ impl Tls {
                     return Arc::clone(&loaded.keys);
                 }
                 loaded.files = digest;
-                match files.keys(&self.name, &self.cluster, &self.revoked) {
+                match Keys::from_files(&files, &self.name, &self.cluster, &self.revoked) {
                     Ok(keys) => {
                         loaded.keys = Arc::new(keys);
                         loaded.is_behind = false;
@@ -345,65 +354,17 @@ impl StoresServerSessions for NoSessions {
     }
 }
 
-struct File {
-    path: PathBuf,
-    bytes: io::Result<Vec<u8>>,
-}
-
-/// Files as they were read: authorities, own certificate and key, those for users, those for the office.
-struct Files([File; 7]);
-
-impl Files {
-    fn read(disk: &dyn Disk, folder: &Path, name: &str) -> Files {
-        let own = format!("{name}.crt");
-        let key = format!("{name}.key");
-        Files(["ca.crt", &own, &key, "edge.crt", "edge.key", "office.crt", "office.key"].map(|name| {
-            let path = folder.join(name);
-            let bytes = disk.read(&path);
-            File { path, bytes }
-        }))
-    }
-
-    fn digest(&self) -> blake3::Hash {
-        let mut hasher = blake3::Hasher::new();
-        for File { bytes, .. } in &self.0 {
-            let bytes = bytes.as_deref().unwrap_or_default();
-            hasher.update(&(bytes.len() as u64).to_be_bytes()).update(bytes);
-        }
-        hasher.finalize()
-    }
-
-    fn are_at_hand(&self) -> bool {
-        let [_, _, own_key, _, edge_key, _, office_key] = &self.0;
-        [own_key, edge_key, office_key]
-            .into_iter()
-            .all(|key| key.bytes.as_deref().map_or(true, wrap::is_at_hand))
-    }
-
+impl Keys {
     /// Builds the TLS configurations from the files. The error names the file that is missing or wrong.
-    fn keys(&self, name: &str, cluster: &str, revoked: &Revoked) -> io::Result<Keys> {
-        let [authorities, own, own_key, edge, edge_key, office, office_key] = &self.0;
-        let has_edge = edge.bytes.is_ok();
-        let for_users = if has_edge { edge } else { own };
-        let key_for_users = if has_edge { edge_key } else { own_key };
+    fn from_files(files: &Files, name: &str, cluster: &str, revoked: &Revoked) -> io::Result<Keys> {
+        let [authorities, own, own_key, edge, edge_key, office, office_key] = &files.0;
+        // A person serves no port, so the nodes' files in the same folder must not stop a command.
+        let is_node = matches!(holder(own, name, cluster)?, Subject::Node { .. });
+        let (for_users, key_for_users) =
+            if is_node && edge.bytes.is_ok() { (edge, edge_key) } else { (own, own_key) };
         let (for_office, key_for_office) =
-            if office.bytes.is_ok() { (office, office_key) } else { (own, own_key) };
-        let shown = [facts(own)?, facts(for_users)?, facts(for_office)?].concat();
-        match shown[0].subject(cluster) {
-            None => {
-                let names =
-                    if shown[0].names.is_empty() { "none".to_owned() } else { shown[0].names.join(", ") };
-                let named = format!("it names no node or person of cluster {cluster}; its URIs are: {names}");
-                return Err(wrong(&own.path, &named));
-            }
-            Some(Subject::Node { node, .. }) if node.to_string() != name => {
-                return Err(wrong(&own.path, &format!("it is the certificate of {node}, not of {name}")));
-            }
-            Some(_) => {}
-        }
-        // One valid CA is enough, so the CA that expires last counts.
-        let last = facts(authorities)?.iter().map(|authority| authority.expires).max();
-        let expires = shown.iter().map(|certificate| certificate.expires).chain(last).min();
+            if is_node && office.bytes.is_ok() { (office, office_key) } else { (own, own_key) };
+        let (expires, expires_first) = first_expiry(authorities, own, for_users, for_office)?;
 
         let mut roots = RootCertStore::empty();
         let provider = provider();
@@ -423,7 +384,7 @@ impl Files {
             let builder = builder.with_protocol_versions(versions).expect(known);
             let config = builder.with_client_cert_verifier(callers);
             let config = config.with_single_cert(chain(content(certificate)?)?, private_key(key)?);
-            let config = config.map_err(|error| wrong(&certificate.path, &error))?;
+            let config = config.map_err(|error| unfit(certificate, key, &error))?;
             let names_member = facts(certificate)?[0].subject(cluster).is_some();
             io::Result::Ok(Acceptors::new(config, names_member))
         };
@@ -437,11 +398,56 @@ impl Files {
         let client = client.with_client_auth_cert(chain(content(own)?)?, private_key(own_key)?);
         let mut client = client.map_err(|error| wrong(&own_key.path, &error))?;
         client.resumption = Resumption::disabled();
-        let own = shown[0].clone();
-        let expires = expires.expect("there is a certificate");
+        let own = facts(own)?.remove(0);
         let edge_is_rsa = facts(for_users)?[0].is_rsa;
-        Ok(Keys { client: Arc::new(client), members, users, office, own, expires, edge_is_rsa })
+        Ok(Keys {
+            client: Arc::new(client),
+            members,
+            users,
+            office,
+            own,
+            expires,
+            expires_first,
+            edge_is_rsa,
+        })
     }
+}
+
+/// Returns the person, or the node `name`, whom a certificate of this cluster names.
+fn holder(file: &File, name: &str, cluster: &str) -> io::Result<Subject> {
+    let own = facts(file)?.remove(0);
+    match own.subject(cluster) {
+        None => {
+            let names = if own.names.is_empty() { "none".to_owned() } else { own.names.join(", ") };
+            let named = format!("it names no node or person of cluster {cluster}; its URIs are: {names}");
+            Err(wrong(&file.path, &named))
+        }
+        Some(Subject::Node { node, .. }) if node.to_string() != name => {
+            Err(wrong(&file.path, &format!("it is the certificate of {node}, not of {name}")))
+        }
+        Some(subject) => Ok(subject),
+    }
+}
+
+/// Returns the earliest expiry, and its certificate unless one of the cluster's expires as early.
+fn first_expiry(
+    authorities: &File,
+    own: &File,
+    for_users: &File,
+    for_office: &File,
+) -> io::Result<(UnixMs, Option<PublicCertificate>)> {
+    // One valid CA is enough, so the CA that expires last counts.
+    let last = facts(authorities)?.iter().map(|authority| authority.expires).max();
+    let mut ends = Vec::from_iter(last.map(|expires| (expires, None)));
+    let chains = [
+        (own, None),
+        (for_users, Some(PublicCertificate::Edge)),
+        (for_office, Some(PublicCertificate::Office)),
+    ];
+    for (file, public) in chains {
+        ends.extend(facts(file)?.iter().map(|certificate| (certificate.expires, public)));
+    }
+    Ok(ends.into_iter().min_by_key(|(expires, _)| *expires).expect("there is a certificate"))
 }
 
 /// Checks that a port could present this certificate chain with this key, both in PEM.
@@ -467,26 +473,4 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
         cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
     ];
     Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::aws_lc_rs::default_provider() })
-}
-
-fn wrong(path: &Path, error: &dyn fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("{}: {error}", path.display()))
-}
-
-fn content(File { path, bytes }: &File) -> io::Result<&[u8]> {
-    bytes.as_deref().map_err(|error| of_file(path, error))
-}
-
-fn of_file(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-}
-
-fn facts(file: &File) -> io::Result<Vec<Certificate>> {
-    Certificate::read_all(content(file)?).map_err(|error| wrong(&file.path, &error))
-}
-
-fn private_key(file: &File) -> io::Result<PrivateKeyDer<'static>> {
-    let pem = wrap::unwrapped(content(file)?).map_err(|error| of_file(&file.path, &error))?;
-    PrivateKeyDer::from_pem_slice(&pem)
-        .map_err(|error| wrong(&file.path, &format!("{error}; {}", wrap::CURE)))
 }

@@ -344,18 +344,21 @@ pub(super) fn zone_warning(report: &NodeReport) -> Option<String> {
 
 /// Describes what is wrong with a node's certificates, and how to fix it; `None` if nothing is.
 pub(super) fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String> {
-    let Some(TlsReport { expires_ms, takes_plain, is_behind, .. }) = tls else {
+    let Some(TlsReport { expires_ms, expires_first, takes_plain, is_behind, .. }) = tls else {
         return Some(
             "it uses no TLS (--insecure): anyone who can reach its ports has full access".to_owned(),
         );
     };
     let days = expires_ms.since(now).as_secs() / 86_400;
-    let cure = "renew it with `hongbao tls issue`, which needs no restart";
+    let (which, cure) = match expires_first {
+        Some(public) => (public.file_name(), "replace it with a new one from its issuer"),
+        None => ("one of its certificates", "renew it with `hongbao tls issue`"),
+    };
     let behind = "its new certificates are not in use; if that lasts, it cannot restart: see its log";
     let warnings = [
         takes_plain.then(|| "it also accepts connections without TLS (--insecure)".to_owned()),
         is_behind.then(|| behind.to_owned()),
-        (days < WARN_DAYS).then(|| format!("one of its certificates expires in {days} days: {cure}")),
+        (days < WARN_DAYS).then(|| format!("{which} expires in {days} days: {cure}, which needs no restart")),
     ];
     warnings.into_iter().flatten().reduce(|first, next| format!("{first}, and {next}"))
 }
@@ -393,6 +396,7 @@ mod tests {
             let tls = tls.map(|(days, takes_plain)| TlsReport {
                 certificate: Digest([1; 32]),
                 expires_ms: UnixMs(days * 86_400_000),
+                expires_first: None,
                 takes_plain,
                 is_behind: false,
                 edge_is_rsa: false,

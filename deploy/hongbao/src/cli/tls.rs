@@ -226,6 +226,11 @@ impl Revoke {
 async fn show(target: &Target, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let reports = connected.reports(&connected.cluster.nodes).await;
+    let notes = reports.iter().filter_map(|(node, report)| {
+        let public = report.as_ref().ok()?.tls?.expires_first?;
+        Some(format!("{node}: the date is that of {}, which expires first\n", public.file_name()))
+    });
+    let notes: String = notes.collect();
     let nodes = reports.into_iter().filter_map(|(node, report)| {
         let tls = report.ok()?.tls?;
         Some(Shown { name: node.to_string(), expires_ms: tls.expires_ms, certificate: tls.certificate })
@@ -233,7 +238,7 @@ async fn show(target: &Target, format: Format) -> Result<()> {
     let nodes: Vec<Shown> = nodes.collect();
     let revoked: RevokedRecord = connected.get("/v1/certificates/revoked").await?;
     print(format, &json!({ "nodes": nodes, "revoked": revoked.certificates }), |_| {
-        format!("{}\n{}", rows(&nodes), list(&revoked))
+        format!("{}\n{notes}{}", rows(&nodes), list(&revoked))
     })
 }
 

@@ -38,6 +38,7 @@ pub(crate) fn report(tls: &Tls) -> TlsReport {
     TlsReport {
         certificate: Digest(tls.certificate().fingerprint),
         expires_ms: tls.expires(),
+        expires_first: tls.expires_first(),
         takes_plain: tls.takes_plain(),
         is_behind: tls.is_behind(),
         edge_is_rsa: tls.edge_is_rsa(),

@@ -379,8 +379,10 @@ impl Findings<'_> {
             let names = names(expiring);
             let en = format!("Certificates expire within {CERTIFICATE_WARN_DAYS} days on {names}.");
             let zh = format!("{names} 的证书将在 {CERTIFICATE_WARN_DAYS} 天内过期。");
-            // `tls issue` needs the cluster's directory, and takes no cluster.toml.
-            let words = if self.setting.options.starts_with(" --cluster") { "tls show" } else { "tls issue" };
+            // `tls issue` needs the cluster's directory, takes no cluster.toml, and renews no public certificate.
+            let public = nodes_where(&|report| report.tls.is_some_and(|tls| tls.expires_first.is_some()));
+            let can_issue = public.is_empty() && !self.setting.options.starts_with(" --cluster");
+            let words = if can_issue { "tls issue" } else { "tls show" };
             self.add(Warning, "certificates", [&en, &zh], words).needs(Operator);
         }
     }

@@ -119,6 +119,21 @@ fn an_rsa_key_is_reported_only_if_users_get_it() {
     }
 }
 
+#[test]
+fn a_public_certificate_is_named_if_it_expires_first() {
+    let cases = [
+        ("edge", 3_000, Some(PublicCertificate::Edge)),
+        ("office", 3_000, Some(PublicCertificate::Office)),
+        ("edge", 4_001, None),
+    ];
+    for (name, until, named) in cases {
+        let site =
+            Site::with_files(|authority, dir| authority.issue(dir, name, "https://gala.example", until));
+        assert_eq!(site.tls.expires_first(), named, "{name} until {until}");
+    }
+    assert_eq!(Site::new().tls.expires_first(), None);
+}
+
 #[tokio::test]
 async fn members_may_not_speak_tls_1_2() {
     let site = Site::new();
