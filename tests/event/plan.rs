@@ -171,8 +171,12 @@ fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
     assert_eq!(nodes("1000"), 1);
     assert!(1 < nodes("1000000"));
     sized("10000000000").says(7, &["nodes per zone", "user_interval_ms"]);
+    figures["opens"]["errors"] = figures["opens"]["ops"].clone();
+    fs::write(&file, figures.to_string()).expect("written");
+    let warned = sized("1000").expect(0).err;
+    assert!(warned.contains("warning: 50 % of the opens"), "{warned}");
     fs::write(&file, "{}").expect("written");
-    sized("1000").says(2, &["figures.json"]);
+    sized("1000").says(2, &["figures.json", "measure again"]);
 }
 
 #[test]

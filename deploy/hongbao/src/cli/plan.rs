@@ -6,7 +6,7 @@ mod paying;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::text::{event_title, local_time, shell_word};
 use clap::{Args, Subcommand};
 use lab::bench::capacity::{self, Figures};
@@ -269,13 +269,10 @@ async fn propose(args: CapacityArgs, format: Format) -> Result<()> {
     let scheme = scheme.map_or_else(|| only_scheme(&plan), Ok)?;
     let scheme = plan.scheme(&scheme).ok_or_else(|| built(BuildError::UnknownScheme(scheme.clone())))?;
     let figures = match measured {
-        Some(file) => {
-            let doing = || format!("reading {}", file.display());
-            let text = world::text::read(&RealDisk, &file).context(ErrorKind::Invalid, doing())?;
-            serde_json::from_str::<Figures>(&text).context(ErrorKind::Invalid, doing())?
-        }
+        Some(file) => Figures::read(&RealDisk, &file)?,
         None => capacity::measure(None, capacity::SECONDS, false).await?,
     };
+    figures.warn();
     let crowd = Crowd { users, interval_ms: in_ms(every), users_per_node };
     let proposal = plan.capacity(scheme, crowd, &figures.costs()?);
     let proposal = proposal.map_err(|why| OpError::new(ErrorKind::Refused, why))?;

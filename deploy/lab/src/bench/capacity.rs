@@ -93,7 +93,9 @@ pub struct CapacityArgs {
 
 /// Fails with exit code 6 when nothing succeeded in time.
 pub async fn run(args: CapacityArgs, format: Format) -> Result<()> {
-    print(format, &Box::pin(measure_with(args)).await?, Figures::show)
+    let figures = Box::pin(measure_with(args)).await?;
+    figures.warn();
+    print(format, &figures, Figures::show)
 }
 
 /// Measures this machine with a cluster of its own, each operation for some `seconds`.

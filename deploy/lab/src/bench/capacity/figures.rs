@@ -2,14 +2,23 @@
 //!
 //! Invariant: figures without a model, as older releases wrote them, size an event as they did then.
 
-use admin::error::{Context, ErrorKind, Result};
+use std::path::Path;
+
+use admin::error::{Context, ErrorKind, OpError, Result};
 use plan::Costs;
 use serde::{Deserialize, Serialize};
 use shell::output::table;
-use world::text::grouped;
+use world::disk::Disk;
+use world::text::{grouped, printable};
 
 use super::model::{Check, Model, Point};
 use crate::bench::load::Measured;
+
+/// Largest gap between a predicted and a measured time that needs no warning. A proposal leaves as much idle.
+const GAP_PERCENT_MAX: f64 = 30.0;
+/// Largest share of failed opens that needs no warning. Shakes are not judged, because nodes throttle some by design.
+const FAILED_PERCENT_MAX: f64 = 1.0;
+const MEASURE_AGAIN: &str = "measure again with `hongbao bench capacity -o json`";
 
 /// Figures of a machine, which `hongbao plan capacity` reads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -41,12 +50,53 @@ pub(super) struct Arrivals {
 
 fn nanoseconds(what: &str, us: Option<f64>) -> Result<u64> {
     let us = us.filter(|us| (0.001..1e6).contains(us));
-    let hint = "measure again with `hongbao bench capacity -o json`";
-    let wrong = format!("the processor time of {what} is missing or invalid: {hint}");
+    let wrong = format!("the processor time of {what} is missing or invalid: {MEASURE_AGAIN}");
     us.map(|us| (us * 1e3) as u64).context(ErrorKind::Invalid, wrong)
 }
 
 impl Figures {
+    /// Reads what `bench capacity -o json` has printed. Fails with `Invalid`, naming the file.
+    pub fn read(disk: &dyn Disk, file: &Path) -> Result<Figures> {
+        let doing = format!("reading {}", file.display());
+        let text = world::text::read(disk, file).context(ErrorKind::Invalid, &doing)?;
+        serde_json::from_str(&text)
+            .map_err(|error| OpError::new(ErrorKind::Invalid, format!("{doing}: {error}; {MEASURE_AGAIN}")))
+    }
+
+    /// Returns the reasons to distrust a proposal that is made from these figures.
+    fn doubts(&self) -> Vec<String> {
+        let mut doubts = Vec::new();
+        for Check { rate, predicted_us, measured_us } in self.model.iter().flat_map(|model| &model.checks) {
+            let percent = 100.0 * (predicted_us / measured_us - 1.0).abs();
+            if GAP_PERCENT_MAX < percent {
+                doubts.push(format!(
+                    "the model is {percent:.0} % off at {} opens a second; measure on an idle machine, with more \
+                     --seconds and the default --rates",
+                    grouped(*rate)
+                ));
+            }
+        }
+        let at_random = self.arrivals.iter().flat_map(|arrivals| [&arrivals.opens, &arrivals.settled_opens]);
+        for Measured { what, ops, errors, first_error, .. } in at_random.chain([&self.opens]) {
+            let percent = 100.0 * *errors as f64 / ops.saturating_add(*errors).max(1) as f64;
+            if FAILED_PERCENT_MAX < percent {
+                let cause = printable(first_error.as_deref().unwrap_or("the cause is not recorded"));
+                doubts.push(format!(
+                    "{percent:.0} % of the {} in one measurement failed ({cause}); measure on an idle machine",
+                    printable(what)
+                ));
+            }
+        }
+        doubts
+    }
+
+    /// Prints the doubts on standard error, which is seen when the output goes to a file.
+    pub fn warn(&self) {
+        for doubt in self.doubts() {
+            eprintln!("hongbao: warning: {doubt}");
+        }
+    }
+
     /// Returns the costs by which an event is sized. Fails with `Invalid` if a processor time is missing or
     /// impossible.
     pub fn costs(&self) -> Result<Costs> {
@@ -184,6 +234,26 @@ mod tests {
                 "{wrong:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_model_that_misses_its_check_is_doubted() {
+        for (predicted_us, is_doubted) in [(60.0, true), (75.0, false), (125.0, false), (140.0, true)] {
+            let checks = vec![Check { rate: 2_000, predicted_us, measured_us: 100.0 }];
+            let model = Some(Model { entry_us: 1_000.0, open_us: 70.0, checks });
+            let doubts = Figures { model, ..released(Some(30.0)) }.doubts();
+            assert_eq!(doubts.len(), usize::from(is_doubted), "{doubts:?}");
+            assert!(doubts.iter().all(|doubt| doubt.contains("40 % off at 2,000")), "{doubts:?}");
+        }
+    }
+
+    #[test]
+    fn failed_opens_are_doubted_and_throttled_shakes_are_not() {
+        let failing = |errors| Measured { ops: 900, errors, ..Measured::default() };
+        let figures = Figures { shakes: failing(100), opens: failing(5), ..released(Some(30.0)) };
+        assert_eq!(figures.doubts(), [""; 0]);
+        let doubts = Figures { opens: failing(100), ..figures }.doubts();
+        assert!(doubts.concat().starts_with("10 % of the"), "{doubts:?}");
     }
 
     #[test]
