@@ -10,12 +10,14 @@ use parking_lot::Mutex;
 use replica::engine::sim::Faults;
 use replica::error::TransferError;
 use replica::group::Group;
-use replica::member::Member;
-use tokio::time::{Instant, sleep, timeout};
+use replica::member::{Member, Paced};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use world::GroupId;
+use world::rhythm::TICK;
 
 use crate::cluster::cutnet::{CutNet, Cuts};
 use crate::cluster::longnet::LongNet;
-use crate::cluster::{NODES, node};
+use crate::cluster::{Chain, NODES, node};
 use crate::power::{Machine, MemNet, Running, address, chance, runtime};
 
 const FORMED_WITHIN: Duration = Duration::from_secs(2);
@@ -226,4 +228,34 @@ async fn a_host_that_shuts_down_hands_over_without_an_election() {
         trio.write_at(&["b1", "c1"]).await;
     };
     timeout(UNDISTURBED_WITHIN, handover).await.expect("a write is acknowledged in time");
+}
+
+/// Proposes two batches in turn, and returns the time at which the second is answered. It waits for a tick.
+async fn answer_on_a_tick(group: &Group) -> Instant {
+    for _ in 0..2 {
+        let batch = Paced { messages: 1, on_tick: true };
+        group.propose_paced("command".into(), batch).await.expect("acknowledged");
+    }
+    Instant::now()
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_of_a_host_tick_together_whenever_they_were_added() {
+    let trio = Trio::formed().await;
+    let (host, _) = trio.member("a1");
+    let voters = [(node("a1"), address("a1"))];
+    let mut groups = Vec::new();
+    for id in [GroupId(2), GroupId(3)] {
+        let began = Instant::now();
+        groups.push(host.add_group(id, Chain::default(), &voters, node("a1")).await.expect("a group"));
+        sleep_until(began + FORMED_WITHIN + TICK / 2).await;
+    }
+    // Syncs take random times, so only the mean says when the entries left.
+    let rounds = 20;
+    let mut apart = Duration::ZERO;
+    for _ in 0..rounds {
+        let (first, second) = tokio::join!(answer_on_a_tick(&groups[0]), answer_on_a_tick(&groups[1]));
+        apart += first.max(second) - first.min(second);
+    }
+    assert!(apart / rounds < TICK / 4, "{apart:?} in {rounds} rounds");
 }
