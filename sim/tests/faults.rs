@@ -119,6 +119,8 @@ const FAULTS: &[(&str, Effects)] = &[
         "run --scenario event --amend --schedule amended-on-new-disk.json",
         &[("amendments-undone", 1), ("disk-replaced", 1), ("amended-join", 1)],
     ),
+    // An outage delays the activation until the first slot is over. The event starts late, and is still amended.
+    ("run --scenario event --amend --schedule late-start.json", &[("amended-join", 1)]),
     // Packets go out on a slow store, also after a stall at a slot's end: with users in all zones, and in one.
     // Users wait for their opens, so they may ask for less than a slot holds. I14 judges what they could take.
     ("run --scenario event --i14 --schedule slow-store.json", ON_SLOW_STORE),

@@ -49,6 +49,7 @@ pub use self::amender::Amender;
 use self::treasurer::Treasurer;
 use super::auditor::read_accounts;
 use super::pause;
+use crate::drill::Slots;
 use crate::env::time::{self, EPOCH_MS};
 use crate::evidence::Closing;
 use crate::knobs::payouts::Releasing;
@@ -175,11 +176,18 @@ impl Tools {
         self.connected.call_any(|_| false, Method::POST, &path, body).await
     }
 
+    /// Returns the slots' times. If faults have delayed the activation past the first slot, the cluster refuses the
+    /// timetable and advises `--start-in`, so the operator starts all slots from now.
     fn schedule(&self, build: &BuildDir) -> Schedule {
-        if self.knobs.own_event.is_some() || self.knobs.amended {
+        if self.knobs.own_event.is_some() {
             return Schedule::AsPlanned;
         }
-        if let Some(slots) = self.knobs.slots_at {
+        let is_in_time =
+            |slots: &Slots| self.clock.now() < UnixMs(EPOCH_MS + slots.first_ms + slots.length_ms);
+        if let Some(slots) = self.knobs.slots_at.filter(is_in_time) {
+            if self.knobs.amended {
+                return Schedule::AsPlanned;
+            }
             let first = UnixMs(EPOCH_MS + slots.first_ms);
             let [slot, gap] = [slots.length_ms, slots.gap_ms].map(Duration::from_millis);
             return Schedule::Compressed { first, slot, gap };
