@@ -49,7 +49,6 @@ pub use self::amender::Amender;
 use self::treasurer::Treasurer;
 use super::auditor::read_accounts;
 use super::pause;
-use crate::drill::Slots;
 use crate::env::time::{self, EPOCH_MS};
 use crate::evidence::Closing;
 use crate::knobs::payouts::Releasing;
@@ -148,12 +147,20 @@ impl Tools {
 
     /// Carries out `deploy activate --accept seeded`.
     pub async fn activate(&self, build: Build) -> Result<EventReport, OpError> {
+        self.activate_by(build, Tools::schedule).await
+    }
+
+    async fn activate_by(
+        &self,
+        build: Build,
+        times: fn(&Tools, &BuildDir) -> Schedule,
+    ) -> Result<EventReport, OpError> {
         let build = self.build(build)?;
         if self.knobs.revoked_key {
             self.revoke_one(build).await?;
         }
         let accept = BTreeSet::from([Accept::Seeded]);
-        let report = build.activate(&self.connected, self.schedule(build), &accept, false).await?.report;
+        let report = build.activate(&self.connected, times(self, build), &accept, false).await?.report;
         self.shared.event.lock().clone_from(&report.event);
         Ok(report)
     }
@@ -176,22 +183,26 @@ impl Tools {
         self.connected.call_any(|_| false, Method::POST, &path, body).await
     }
 
-    /// Returns the slots' times. If faults have delayed the activation past the first slot, the cluster refuses the
-    /// timetable and advises `--start-in`, so the operator starts all slots from now.
     fn schedule(&self, build: &BuildDir) -> Schedule {
-        if self.knobs.own_event.is_some() {
+        if self.knobs.own_event.is_some() || self.knobs.amended {
             return Schedule::AsPlanned;
         }
-        let is_in_time =
-            |slots: &Slots| self.clock.now() < UnixMs(EPOCH_MS + slots.first_ms + slots.length_ms);
-        if let Some(slots) = self.knobs.slots_at.filter(is_in_time) {
-            if self.knobs.amended {
-                return Schedule::AsPlanned;
-            }
+        if let Some(slots) = self.knobs.slots_at {
             let first = UnixMs(EPOCH_MS + slots.first_ms);
             let [slot, gap] = [slots.length_ms, slots.gap_ms].map(Duration::from_millis);
             return Schedule::Compressed { first, slot, gap };
         }
+        self.schedule_from_now(build)
+    }
+
+    /// Returns true if faults have delayed the activation past the first slot of a fixed timetable. The cluster then
+    /// refuses it, and advises `--start-in`.
+    fn is_late(&self) -> bool {
+        let fixed = self.knobs.slots_at.filter(|_| self.knobs.own_event.is_none());
+        fixed.is_some_and(|slots| UnixMs(EPOCH_MS + slots.first_ms + slots.length_ms) <= self.clock.now())
+    }
+
+    fn schedule_from_now(&self, build: &BuildDir) -> Schedule {
         let slots = u32::try_from(build.manifest.slots.len()).unwrap_or(1).max(1);
         let first = self.clock.now().plus(FIRST_SLOT_AFTER);
         let end = UnixMs(EPOCH_MS + self.knobs.safety_ms + LAST_SLOT_ENDS_AFTER_MS);
@@ -272,7 +283,8 @@ impl Tools {
             let active = report.event.is_some();
             return if active { Ok(report) } else { not_yet("the late build is not active yet") };
         }
-        match self.activate(Build::First).await {
+        let times = if self.is_late() { Tools::schedule_from_now } else { Tools::schedule };
+        match self.activate_by(Build::First, times).await {
             // An earlier attempt whose answer was lost.
             Err(failure) if failure.kind == ErrorKind::Conflict => self.connected.event().await,
             answer => answer,
