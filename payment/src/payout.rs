@@ -21,6 +21,7 @@ pub mod provider;
 pub mod release;
 pub mod settings;
 pub mod store;
+pub mod user_limit;
 
 pub use crate::books::purse::{self, command, id, sums};
 

@@ -168,6 +168,10 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
             Preset::week(&[Limits, BlockPayees, Win, Release, WinHalf, Release, Win, Release])
         }
         M::UserLimitPerEvent => Preset::week(&[Limits, Win, Release, NextEvent, Win, Release]),
+        // The rest of a large packet is paid on the second day, so the event can be finished on that day.
+        M::DeletionForgetsDay => {
+            Preset::week(&[Limits, WinHalf, Release, Day, NextEvent, Finish, Delete, Win, Release])
+        }
         M::DeadlineIgnoresEvent => Preset::week(&[Win, Release, Day, Day, Win, Release]),
         M::LapseWhileOpen => Preset::week(&[WinHalf, ReleaseShort, Overdue, Win, Release, Lapse, Win]),
         M::IdentityUnchecked => Preset::week(&[HidePayments, Win, Release, OtherWallet]),

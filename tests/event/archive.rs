@@ -3,10 +3,13 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use payment::payout::settings::day_of;
 use serde_json::{Value, json};
 use tests::event::build;
 use tests::people::People;
 use tests::{DevCluster, NODES, Ran, eventually, hongbao, path};
+use world::Clock;
+use world::clock::SystemClock;
 
 const SMALL_ORDER: &str = "1,1,Aurora Soda,ESC-1,logo,300,600.00,0.50,5.00,lucky,,2016-01-25\n";
 const LATE_ORDER: &str = "2,2,Late Tea,ESC-2,logo,40,100.00,0.50,5.00,lucky,,2016-01-25\n";
@@ -228,6 +231,32 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
     assert_eq!(people.cluster.json("event list")["events"][0]["state"], "refunded");
     people.approve("bob", &asked);
     people.types("ada", &delete).says(0, &["event gala \"A trial\" is deleted"]);
+}
+
+#[test]
+fn under_a_users_daily_limit_a_deletion_waits_for_midnight_unless_two_treasurers_accept() {
+    let workdir = tempfile::tempdir().expect("a directory");
+    let mut people = People { cluster: DevCluster::up() };
+    let event = Event::begin(&people.cluster, workdir.path(), "gala", SMALL_ORDER);
+    let today = || day_of(SystemClock::new().now());
+    let paid_on = today();
+    event.finish(&people.cluster);
+    people.cluster.reconfigure("\n[payout]\n", "\n[payout]\nuser_daily_limit_fen = 2000\n");
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    event.run(&people.cluster, "event archive --out FILE").expect(0);
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+
+    let delete = event.line("event delete --archive FILE --yes");
+    let early = people.types("ada", &format!("{delete} --dry-run"));
+    // Midnight may pass during the test.
+    if today() == paid_on {
+        early.says(7, &["limit of 20.00 yuan", "00:00:00 +08:00", "--accept daily_limit"]);
+    }
+    let accepting = format!("{delete} --accept daily_limit --reason last-event");
+    let asked = people.types("ada", &accepting).says(7, &["no longer count against users' daily limit"]);
+    people.approve("bob", &asked);
+    people.types("ada", &accepting).says(0, &["is deleted"]);
 }
 
 /// The size of a node's data directory.

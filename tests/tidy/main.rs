@@ -141,6 +141,7 @@ const PURE: &[&str] = &[
     "payment/src/open/decide",
     "payment/src/payout/payer/agenda.rs",
     "payment/src/payout/payer/decide",
+    "payment/src/payout/user_limit",
     "payment/src/payout/payer/gate.rs",
     "deploy/admin/src/money/gate.rs",
     "deploy/admin/src/money/payout/rules",

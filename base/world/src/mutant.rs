@@ -150,6 +150,8 @@ mutants! {
     RejectedSendsCount = "rejected-sends-count",
     /// A user's daily limit counts for each event separately.
     UserLimitPerEvent = "user-limit-per-event",
+    /// An event is deleted while its payments still count against users' daily limits.
+    DeletionForgetsDay = "deletion-forgets-day",
     /// The default deadline of payouts ignores the event's later slots.
     DeadlineIgnoresEvent = "deadline-ignores-event",
     /// Money lapses while packets can still be won.

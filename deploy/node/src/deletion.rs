@@ -12,7 +12,7 @@ pub(crate) mod command;
 pub(crate) mod janitor;
 
 use admin::error::Result;
-use admin::money::deletion::{Deletable, DeleteOutcome, DeleteRequest};
+use admin::money::deletion::{DAILY_LIMIT, Deletable, DeleteOutcome, DeleteRequest};
 use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::archive::Summary;
@@ -45,6 +45,9 @@ pub(crate) async fn sentence(
     }
     if !summary.findings.is_empty() {
         sentence.push_str(&format!(", in spite of these findings: {}", summary.findings.join(", ")));
+    }
+    if request.accept.contains(DAILY_LIMIT) {
+        sentence.push_str("; its payments of today will no longer count against users' daily limit");
     }
     Ok(Some(sentence))
 }

@@ -110,7 +110,7 @@ pub enum Step {
     Finish,
     /// As `finish`, but the refund begins while an open is held up between an added node and the queue.
     Straggle,
-    /// `event archive` and `event delete` for a finished event.
+    /// `event archive` and `event delete` for a finished event, after midnight if the command asks for that.
     Delete,
 }
 

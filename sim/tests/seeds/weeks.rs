@@ -71,6 +71,18 @@ fn a_refund_waits_for_a_batch_of_opens_that_is_held_up() {
 }
 
 #[test]
+fn deleting_an_event_lets_no_user_exceed_the_daily_limit() {
+    let steps = "limits,win-half,snapshot,next-event,snapshot,finish,delete,follow";
+    let week = format!("{PROGRAM} run --seed 1798824743 --steps {steps}");
+    let (_, said) = run(&format!("{week} --mutant deletion-forgets-day"), 11);
+    assert!(said.contains("on one day, but the limit is 250"), "{said}");
+    let (out, _) = run(&format!("{week} -o json"), 0);
+    let summary: Value = serde_json::from_str(&out).expect("JSON");
+    assert_eq!(summary["faults"]["deletions-postponed"], 1, "{summary}");
+    assert_eq!(summary["faults"]["delete"], 1, "{summary}");
+}
+
+#[test]
 fn a_drawn_week_gives_the_same_trace_twice() {
     run(&format!("{PROGRAM} meta --scenario week"), 0);
 }

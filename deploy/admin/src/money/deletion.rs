@@ -2,6 +2,7 @@
 //!
 //! The treasurer's machine and the node judge a request by the same function. Only the machine has the archive
 //! itself, so only it can compare every row (`archive.rs`).
+//! Nodes also leave users' daily limit to the machine, because that check reads every purse.
 //!
 //! Invariant: no event is deleted whose purses owe money, or whose money has moved since its archive.
 
@@ -13,21 +14,28 @@ use kvsvr::api::Kv;
 use payment::archive::{Archive, SignedSummary, Summary};
 use payment::deletion;
 use payment::payout::mandate::{Mandate, mandate_key};
+use payment::payout::settings::next_midnight;
+use payment::payout::store::Purses;
+use payment::payout::user_limit::paid_today;
 use payment::reconcile::Sources;
 use serde::{Deserialize, Serialize};
 use ticket::control::key_list_key;
 use ticket::id::BuildId;
 use ticket::keys::KeyList;
 use ticket::money::Fen;
+use world::mutant::{Mutant, armed};
 use world::{NodeId, UnixMs};
 
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{ErrorKind, OpError, Result};
-use crate::money::Money;
 use crate::money::archive::{Refunded, check_current};
+use crate::money::{Money, payout};
+use crate::text::local_time;
 
 /// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
 pub const UNRELEASED: &str = "unreleased";
+/// The kind of objection to payments that still count against their users' daily limit.
+pub const DAILY_LIMIT: &str = "daily_limit";
 /// Interval at which a caller who waits asks the nodes.
 pub const ASK_EVERY: Duration = Duration::from_millis(200);
 
@@ -133,6 +141,31 @@ async fn check_no_leak(kv: &dyn Kv, summary: &Summary) -> Result<()> {
     Ok(())
 }
 
+/// Keeps an event while payers need its purses to count what its winners have received today. That also applies
+/// while no other event exists, because one may begin before midnight.
+async fn check_none_paid_today(money: &Money, connected: &Connected) -> Result<()> {
+    let report = payout::report(connected).await?;
+    // The treasurer's file may be outdated, but a node of release 0.2.0 names no limit.
+    let in_file = connected.cluster.payout.as_ref().and_then(|payout| payout.limits().user_daily);
+    let Some(limit) = report.user_daily_limit.or(in_file) else { return Ok(()) };
+    let manifest = money.manifest();
+    let now = report.now_ms;
+    let mut purses = Purses::new(&*money.sources().kv, manifest.build);
+    let unread = |error| OpError::repeatable("reading the purses", error);
+    while let Some(page) = purses.next_page().await.map_err(unread)? {
+        ErrorKind::Refused.unless(page.iter().all(|purse| paid_today(purse, now) == 0), || {
+            format!(
+                "event {} has paid winners today. Once it is deleted, another event could pay them beyond the \
+                 daily limit of {limit} yuan: repeat the command after {}. If no other event pays until then, \
+                 add --accept {DAILY_LIMIT} and your reason as --reason",
+                manifest.event,
+                local_time(next_midnight(now), &manifest.timezone)
+            )
+        })?;
+    }
+    Ok(())
+}
+
 /// Refuses a build whose event was deleted.
 pub async fn check_kept(kv: &dyn Kv, build: BuildId) -> Result<()> {
     let deleted = deletion::read(kv, build).await?;
@@ -169,7 +202,11 @@ impl CheckedDeletion {
         let request = DeleteRequest { archive: archive.signed().clone(), accept };
         let check = async {
             request.check(&**kv, build, clock.now()).await?;
-            check_current(archive, connected, &**kv).await
+            check_current(archive, connected, &**kv).await?;
+            if request.accept.contains(DAILY_LIMIT) || armed(Mutant::DeletionForgetsDay) {
+                return Ok(());
+            }
+            check_none_paid_today(money, connected).await
         };
         check_unless_deleted(&**kv, build, Box::pin(check)).await?;
         Ok(CheckedDeletion { build, request })

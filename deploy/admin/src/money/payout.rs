@@ -125,6 +125,9 @@ pub struct PayoutRequest {
 pub struct PayoutsReport {
     /// The back end in the `cluster.toml` of the node that answers.
     pub backend: Option<Backend>,
+    /// The most that this back end pays one user on one day. A node of release 0.2.0 sends none.
+    #[serde(default, rename = "user_daily_limit_fen")]
+    pub user_daily_limit: Option<Fen>,
     /// The builds whose payouts have begun, the newest first.
     pub builds: Vec<BuildPayouts>,
     /// The names of the builds' events. A node of release 0.2.0 sends none.

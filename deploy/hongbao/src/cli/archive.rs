@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::money::deletion::{self, ASK_EVERY, CheckedDeletion, Progress, UNRELEASED};
+use admin::money::deletion::{self, ASK_EVERY, CheckedDeletion, DAILY_LIMIT, Progress, UNRELEASED};
 use admin::money::{Money, archive};
 use admin::text::event_title;
 use clap::builder::PossibleValuesParser;
@@ -67,7 +67,7 @@ pub struct DeleteArgs {
     /// File that `event archive` wrote
     #[arg(long, value_name = "FILE")]
     archive: PathBuf,
-    /// Delete despite findings of this kind, or despite `unreleased` credits. The approval names them
+    /// Delete despite findings of this kind, `unreleased` credits, or users' `daily_limit`. The approval names them
     #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds(), hide_possible_values = true)]
     accept: Vec<String>,
     /// Check every condition, and change nothing
@@ -84,7 +84,8 @@ pub struct DeleteArgs {
 }
 
 fn kinds() -> PossibleValuesParser {
-    PossibleValuesParser::new(FindingKind::ALL.map(FindingKind::name).into_iter().chain([UNRELEASED]))
+    let findings = FindingKind::ALL.map(FindingKind::name);
+    PossibleValuesParser::new(findings.into_iter().chain([UNRELEASED, DAILY_LIMIT]))
 }
 
 /// Runs the commands. Exits with 4 if an archive is outdated, 7 if it is too early, and 8 if an archive was

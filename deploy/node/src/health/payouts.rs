@@ -23,6 +23,7 @@ pub(crate) async fn report(admin: &AdminContext) -> Result<PayoutsReport> {
     let builds = reports::builds(&*admin.kv).await?;
     Ok(PayoutsReport {
         backend: admin.backend(),
+        user_daily_limit: admin.cluster.payout.as_ref().and_then(|payout| payout.limits().user_daily),
         names: reports::names(&admin.mirror.records().unwrap_or_default(), &builds),
         builds,
         lease: lease::read(&*admin.kv).await?,

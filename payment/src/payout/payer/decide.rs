@@ -11,7 +11,8 @@ use crate::payout::file::close::{absence, requests_end};
 use crate::payout::mandate::Terms;
 use crate::payout::postponement::Postponement;
 use crate::payout::purse::{ORDERS_MAX, Order, OrderState, Purse};
-use crate::payout::settings::{Limits, day_of, without_unpayable_rest};
+use crate::payout::settings::{Limits, without_unpayable_rest};
+use crate::payout::user_limit::paid_today;
 
 /// Refusals in a row after which a new order needs a request.
 const REFUSALS_MAX: usize = 3;
@@ -59,7 +60,7 @@ pub(super) fn next_step(purse: &Purse, elsewhere: u64, policy: &Policy<'_>, now:
         return step;
     }
     let Limits { minimum, maximum, daily, user_daily, .. } = *policy.limits;
-    let used = counted_on(purse, day_of(now)).saturating_add(elsewhere);
+    let used = paid_today(purse, now).saturating_add(elsewhere);
     let room_today = user_daily.map(|limit| Fen::new(limit.get().saturating_sub(used)));
     let largest = [maximum, daily, room_today].into_iter().flatten().fold(owed, Fen::min);
     if largest < minimum {
@@ -91,16 +92,7 @@ fn is_finally_absent(purse: &Purse, order: &Order, terms: &Terms, now: UnixMs) -
 pub(super) fn counted_elsewhere(purse: &Purse, is_late: bool, now: UnixMs) -> u64 {
     let may_be_paid = !is_late || purse.note_kind().is_none_or(|kind| kind.is_with_back_end());
     let open = purse.open_order().filter(|(_, order)| may_be_paid && !order.by_file);
-    counted_on(purse, day_of(now)) + open.map_or(0, |(_, order)| order.amount.get())
-}
-
-/// Returns the fen of the paid orders that the back end may have counted for this day.
-fn counted_on(purse: &Purse, day: u64) -> u64 {
-    let counts = |order: &&Order| {
-        let is_of_day = order.concluded_ms.is_some_and(|at| day <= day_of(at));
-        order.state == OrderState::Paid && !order.by_file && is_of_day
-    };
-    purse.orders.iter().filter(counts).map(|order| order.amount.get()).sum()
+    paid_today(purse, now) + open.map_or(0, |(_, order)| order.amount.get())
 }
 
 #[cfg(test)]

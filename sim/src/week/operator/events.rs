@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{Accept, EventRequest, Step};
+use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use admin::event;
 use admin::event::amend::{self, AmendRequest};
@@ -14,7 +15,8 @@ use admin::lifecycle::finish::{FinishOptions, FinishOutcome};
 use admin::lifecycle::launch::LaunchOptions;
 use admin::lifecycle::wait::Wait;
 use admin::money::archive;
-use admin::money::deletion::CheckedDeletion;
+use admin::money::deletion::{CheckedDeletion, DAILY_LIMIT};
+use payment::payout::settings::next_midnight;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use ticket::control::EventRecord;
@@ -22,7 +24,7 @@ use ticket::rules::{UNSET, sponsor_key};
 use world::rng::Seed;
 
 use super::attendant::procedure;
-use super::{Done, Event, Operator, Phase, not_yet};
+use super::{Done, Event, Operator, Phase, not_yet, skip_to};
 use crate::drill::Slots;
 use crate::env::time::{self, EPOCH_MS};
 use crate::event::{Minted, terms, write_tree};
@@ -272,10 +274,16 @@ impl Operator {
         let path = folder(number).join(ARCHIVE);
         let archive = self.command(async |connected| archive::write(money, connected, &path).await).await?;
         let accept: BTreeSet<String> = self.acceptable().iter().map(ToString::to_string).collect();
-        self.command(async |connected| {
+        let attempt = async |connected: &Connected| {
             CheckedDeletion::new(money, connected, &archive, accept.clone()).await?.send(connected).await
-        })
-        .await?;
+        };
+        let mut outcome = self.command(attempt).await;
+        if outcome.as_ref().is_err_and(|refusal| refusal.message.contains(DAILY_LIMIT)) {
+            self.shared.state.happened("deletions-postponed");
+            skip_to(next_midnight(now())).await;
+            outcome = self.command(attempt).await;
+        }
+        outcome?;
         self.events[number].phase = Phase::Deleted;
         Ok(Some(format!("event {number}")))
     }

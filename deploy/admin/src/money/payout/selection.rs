@@ -72,7 +72,15 @@ mod tests {
             sums: purse(state).sums(),
             held: purse(state).held(),
         }];
-        PayoutsReport { backend: None, builds, names: [].into(), lease: None, payer: None, now_ms: DEADLINE }
+        PayoutsReport {
+            backend: None,
+            user_daily_limit: None,
+            builds,
+            names: [].into(),
+            lease: None,
+            payer: None,
+            now_ms: DEADLINE,
+        }
     }
 
     #[test]
