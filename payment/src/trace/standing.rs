@@ -10,8 +10,9 @@ use world::UnixMs;
 use crate::payout::id::OrderId;
 use crate::payout::mandate::Mandate;
 use crate::payout::postponement::Postponement;
-use crate::payout::purse::{NoteKind, ORDERS_MAX, Order, OrderState, Purse};
-use crate::payout::settings::{Backend, DAY, Limits, Settings, day_of, next_midnight};
+use crate::payout::purse::{NoteKind, ORDERS_MAX, OrderState, Purse};
+use crate::payout::settings::{Backend, DAY, Limits, Settings, next_midnight};
+use crate::payout::user_limit::paid_today;
 
 /// Time from a refused order until its user may ask for another. It doubles up to a day.
 const AFTER_FIRST_REFUSAL: Duration = Duration::from_secs(60);
@@ -149,9 +150,6 @@ fn next_try(purse: &Purse) -> Option<UnixMs> {
 }
 
 fn has_reached_daily_limit(purse: &Purse, limits: &Limits, now: UnixMs) -> bool {
-    let is_of_today = |order: &&Order| {
-        order.state == OrderState::Paid && order.concluded_ms.is_some_and(|at| day_of(now) <= day_of(at))
-    };
-    let paid: u64 = purse.orders.iter().filter(is_of_today).map(|order| order.amount.get()).sum();
+    let paid = paid_today(purse, now);
     limits.user_daily.is_some_and(|limit| limit.get().saturating_sub(paid) < limits.minimum.get())
 }

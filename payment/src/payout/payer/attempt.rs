@@ -52,6 +52,8 @@ pub(super) struct Job {
     pub is_probe: bool,
     /// False if the user has to confirm the order, and has stopped waiting for it.
     pub is_awaited: bool,
+    /// Set if the user has received too much today for this order to be sent.
+    pub postponement: Option<Postponement>,
     pub share: Option<Share>,
     pub made_ms: UnixMs,
     /// Uptime at which the attempt began.
@@ -87,6 +89,7 @@ impl Job {
             memory,
             is_probe: false,
             is_awaited: true,
+            postponement: None,
             share: None,
             made_ms,
             began_at: Duration::ZERO,
@@ -207,7 +210,10 @@ impl Attempt<'_> {
             }
             Answer::Absent if is_withheld => Err(Outcome::Withheld),
             Answer::Absent if !self.job.is_awaited => Err(Outcome::Unawaited),
-            Answer::Absent => self.send(&transfer).await,
+            Answer::Absent => match self.job.postponement.take() {
+                Some(postponement) => Err(Outcome::Postponed(postponement)),
+                None => self.send(&transfer).await,
+            },
             Answer::Unconfirmed(prompt) => match self.cancel_if_stale(&transfer, prompt).await? {
                 // Only the answer to a send has what the app needs, and that answer was lost.
                 Answer::Unconfirmed(None) if lacks_prompt => self.send(&transfer).await,

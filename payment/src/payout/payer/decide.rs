@@ -87,13 +87,5 @@ fn is_finally_absent(purse: &Purse, order: &Order, terms: &Terms, now: UnixMs) -
     note.is_some_and(|note| *note == absence(terms.backend, terms.deadline_ms, order.made_ms, end))
 }
 
-/// Returns the fen that count for a user today in a purse of another event. An open order may be paid today,
-/// unless it can no longer be sent and the back end does not hold it.
-pub(super) fn counted_elsewhere(purse: &Purse, is_late: bool, now: UnixMs) -> u64 {
-    let may_be_paid = !is_late || purse.note_kind().is_none_or(|kind| kind.is_with_back_end());
-    let open = purse.open_order().filter(|(_, order)| may_be_paid && !order.by_file);
-    paid_today(purse, now) + open.map_or(0, |(_, order)| order.amount.get())
-}
-
 #[cfg(test)]
 mod tests;

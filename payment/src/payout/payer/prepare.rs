@@ -18,15 +18,15 @@ use super::allowance::Share;
 use super::attempt::{Job, is_undecided};
 use super::book::WITHDRAW_AGAIN;
 use super::daily_limit::{self, NoRoom};
-use super::decide::{Policy, Step, counted_elsewhere, next_step};
+use super::decide::{Policy, Step, next_step};
 use super::pick::{Picked, Picker};
 use super::shared::{Shared, Trusted};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::PurseId;
 use crate::payout::postponement::Postponement;
 use crate::payout::purse::{Note, NoteKind, Order, OrderState, Purse};
-use crate::payout::settings::next_midnight;
 use crate::payout::store::{self, StoreError};
+use crate::payout::user_limit::{self, Elsewhere};
 
 /// Pause of a purse after the books failed to answer, or changed under the payer's hands.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
@@ -115,7 +115,7 @@ impl Batch<'_> {
         }
     }
 
-    async fn plan(&mut self, purse: Purse, memory: Memory, elsewhere: u64) {
+    async fn plan(&mut self, purse: Purse, memory: Memory, elsewhere: Elsewhere) {
         let parts = &self.shared.parts;
         let id = purse.id();
         let now = parts.clock.now();
@@ -127,19 +127,21 @@ impl Batch<'_> {
         let is_halted = !self.is_probe && self.shared.state.lock().holds_back(&self.trusted);
         let has_failed = matches!(purse.note_kind(), Some(NoteKind::Failing | NoteKind::Blocked));
         let afresh = memory.for_next_order();
-        match next_step(&purse, elsewhere, &policy, now) {
+        match next_step(&purse, elsewhere.total(), &policy, now) {
             Step::Rest => self.give_back(id, memory, None),
             Step::WaitUntil(at) => self.give_back(id, afresh, Some(self.pause_until(at))),
-            Step::UserLimit => {
-                let reason = "the user has received as much as the back end allows in a day".to_owned();
-                self.postpone(&purse, afresh, &Postponement { until: next_midnight(now), reason });
-            }
+            Step::UserLimit => self.postpone(&purse, afresh, &user_limit::postponement(now)),
             // Another payer has tried it, or this one did before the purse's news.
             Step::Pursue if has_failed && !memory.lane.has_failed() => self.move_to(Lane::Failed, id, memory),
             Step::Pursue if is_halted && !is_undecided(&purse, &memory) => {
                 self.move_to(memory.lane.max(Lane::Untried), id, memory);
             }
-            Step::Pursue => self.add_job(purse, memory, None),
+            Step::Pursue => {
+                let exceeds_user_limit = user_limit::is_exceeded(&purse, elsewhere, &parts.limits, now);
+                let mut job = self.job(purse, memory);
+                job.postponement = exceeds_user_limit.then(|| user_limit::postponement(now));
+                self.jobs.push(job);
+            }
             Step::Order(_) if is_halted => self.move_to(Lane::Untried, id, memory),
             Step::Order(_) if self.trusted.is_restored && purse.orders.is_empty() && !memory.is_vetted => {
                 self.add_job(purse, memory, None);
@@ -209,10 +211,15 @@ impl Batch<'_> {
         self.notes.push(NewNote { command, memory, pause });
     }
 
-    fn add_job(&mut self, purse: Purse, memory: Memory, share: Option<Share>) {
+    fn job(&self, purse: Purse, memory: Memory) -> Job {
         let mut job = Job::new(purse, &self.trusted, memory);
         job.is_awaited = self.is_awaited(&job.purse, &memory);
         job.is_probe = self.is_probe;
+        job
+    }
+
+    fn add_job(&mut self, purse: Purse, memory: Memory, share: Option<Share>) {
+        let mut job = self.job(purse, memory);
         job.share = share;
         self.jobs.push(job);
     }
@@ -239,9 +246,9 @@ impl Batch<'_> {
     }
 
     /// Returns, for each purse, the fen of other events that count against its user's daily limit.
-    async fn read_elsewhere(&self, purses: &[(Purse, Memory)]) -> Result<Vec<u64>, StoreError> {
+    async fn read_elsewhere(&self, purses: &[(Purse, Memory)]) -> Result<Vec<Elsewhere>, StoreError> {
         let parts = &self.shared.parts;
-        let mut counted = vec![0_u64; purses.len()];
+        let mut counted = vec![Elsewhere::default(); purses.len()];
         if parts.limits.user_daily.is_none() || armed(Mutant::UserLimitPerEvent) {
             return Ok(counted);
         }
@@ -254,9 +261,9 @@ impl Batch<'_> {
             let ids: Vec<PurseId> =
                 purses.iter().map(|(purse, _)| PurseId::of(build, &purse.release.login)).collect();
             let stored = store::read(&*parts.kv, &ids).await?;
-            for (fen, bytes) in counted.iter_mut().zip(stored) {
+            for (elsewhere, bytes) in counted.iter_mut().zip(stored) {
                 let Some(other) = bytes.and_then(|bytes| Purse::decode(&bytes)) else { continue };
-                *fen = fen.saturating_add(counted_elsewhere(&other, is_late, parts.clock.now()));
+                elsewhere.count(&other, is_late, parts.clock.now());
             }
         }
         Ok(counted)

@@ -154,6 +154,52 @@ async fn a_users_daily_limit_spans_events() {
     assert_eq!(till.wallet.balance(USER), 320);
 }
 
+/// Stores an open order that no payer has planned, as catching up does when the back end is silent.
+async fn guess_order(till: &Till, fen: u64) {
+    let id = order_id(USER, till.purse(USER).await.next_number());
+    let order = PurseCommand::Order { id, amount: Fen::new(fen), by_file: false, at: START };
+    till.execute(order).await.expect("ordered");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_guessed_order_waits_until_it_fits_its_users_day() {
+    for was_paid_elsewhere in [false, true] {
+        for (guessed, received_today) in [(50, 200), (51, 150)] {
+            let mut till = Till::new().await;
+            till.limits.user_daily = Some(Fen::new(200));
+            let mut credits = Vec::new();
+            if was_paid_elsewhere {
+                till.release_in_next_event(USER, 150).await;
+            } else {
+                credits.push(150);
+                till.release(USER, &credits).await;
+            }
+            let first = tokio::spawn(till.payer("a1", Injector::default()).run());
+            pass(10).await;
+            first.abort();
+            credits.push(guessed);
+            till.release(USER, &credits).await;
+            guess_order(&till, guessed).await;
+            till.start("a1");
+            pass(10).await;
+            assert_eq!(till.wallet.balance(USER), received_today, "paid elsewhere: {was_paid_elsewhere}");
+            pass_midnight().await;
+            assert_eq!(till.wallet.balance(USER), 150 + guessed);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_order_from_before_a_users_limit_was_lowered_does_not_wait_for_ever() {
+    let mut till = Till::new().await;
+    till.release(USER, &[300]).await;
+    guess_order(&till, 300).await;
+    till.limits.user_daily = Some(Fen::new(200));
+    till.start("a1");
+    pass(10).await;
+    assert_eq!(till.wallet.balance(USER), 300);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_restart_makes_no_bill_for_a_user_who_was_blocked_long_ago() {
     let till = wechat().await;
