@@ -23,13 +23,13 @@ pub(super) struct Elsewhere {
 impl Elsewhere {
     /// Counts a purse. Its open order may be paid today, unless it can no longer be sent and the back end does not
     /// hold it.
-    pub fn count(&mut self, purse: &Purse, is_late: bool, now: UnixMs) {
+    pub fn count(&mut self, purse: &Purse, is_stopped: bool, now: UnixMs) {
         self.taken = self.taken.saturating_add(paid_today(purse, now));
         let Some((_, order)) = purse.open_order().filter(|(_, order)| !order.by_file) else { return };
         let note = purse.note_kind();
         if note.is_some_and(NoteKind::is_with_back_end) {
             self.taken = self.taken.saturating_add(order.amount.get());
-        } else if !is_late || note.is_none() {
+        } else if !is_stopped || note.is_none() {
             self.pending = self.pending.saturating_add(order.amount.get());
         }
     }

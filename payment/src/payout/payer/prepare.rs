@@ -252,21 +252,31 @@ impl Batch<'_> {
         if parts.limits.user_daily.is_none() || armed(Mutant::UserLimitPerEvent) {
             return Ok(counted);
         }
-        let others: Vec<(BuildId, bool)> = {
-            let state = self.shared.state.lock();
-            let others = state.builds.iter().filter(|(id, _)| **id != self.trusted.terms.build);
-            others.filter_map(|(id, build)| Some((*id, build.trusted.as_ref()?.is_late))).collect()
-        };
-        for (build, is_late) in others {
+        for (build, is_stopped) in self.other_builds() {
             let ids: Vec<PurseId> =
                 purses.iter().map(|(purse, _)| PurseId::of(build, &purse.release.login)).collect();
             let stored = store::read(&*parts.kv, &ids).await?;
             for (elsewhere, bytes) in counted.iter_mut().zip(stored) {
                 let Some(other) = bytes.and_then(|bytes| Purse::decode(&bytes)) else { continue };
-                elsewhere.count(&other, is_late, parts.clock.now());
+                elsewhere.count(&other, is_stopped, parts.clock.now());
             }
         }
         Ok(counted)
+    }
+
+    /// Returns the other current builds, and whether this payer has stopped sending their orders. One that it cannot
+    /// pay may still have paid today, through another payer or at the wallet's former address.
+    fn other_builds(&self) -> Vec<(BuildId, bool)> {
+        let state = self.shared.state.lock();
+        let mut others = Vec::new();
+        for (id, build) in state.builds.iter().filter(|(id, _)| **id != self.trusted.terms.build) {
+            match &build.trusted {
+                Some(trusted) => others.push((*id, trusted.is_late)),
+                None if build.trouble.is_some() => others.push((*id, true)),
+                None => {}
+            }
+        }
+        others
     }
 
     /// Reads purses. Returns `None` if their build has released more than its ceiling.

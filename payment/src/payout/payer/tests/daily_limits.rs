@@ -154,6 +154,21 @@ async fn a_users_daily_limit_spans_events() {
     assert_eq!(till.wallet.balance(USER), 320);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_users_daily_limit_counts_an_event_that_the_payer_can_no_longer_pay() {
+    let mut till = Till::new().await;
+    till.limits.user_daily = Some(Fen::new(200));
+    till.release(USER, &[150]).await;
+    let payer = till.start("a1");
+    pass(10).await;
+    till.mandate.signed.terms.deadline_ms.0 += 1;
+    till.store_mandate().await;
+    till.release_in_next_event(USER, 150).await;
+    pass(10).await;
+    assert!(payer.0.state.lock().builds[&BUILD].trusted.is_none());
+    assert_eq!(till.wallet.balance(USER), 200);
+}
+
 /// Stores an open order that no payer has planned, as catching up does when the back end is silent.
 async fn guess_order(till: &Till, fen: u64) {
     let id = order_id(USER, till.purse(USER).await.next_number());
