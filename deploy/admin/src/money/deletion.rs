@@ -155,9 +155,10 @@ async fn check_none_paid_today(money: &Money, connected: &Connected) -> Result<(
     while let Some(page) = purses.next_page().await.map_err(unread)? {
         ErrorKind::Refused.unless(page.iter().all(|purse| paid_today(purse, now) == 0), || {
             format!(
-                "event {} has paid winners today. Once it is deleted, another event could pay them beyond the \
-                 daily limit of {limit} yuan: repeat the command after {}. If no other event pays until then, \
-                 add --accept {DAILY_LIMIT} and your reason as --reason",
+                "event {} has paid winners today, and deleting it takes those payments out of their daily limit \
+                 of {limit} yuan. Other events could then pay them too much, also closed ones that still owe \
+                 money: repeat the command after {}. To take that risk, add --accept {DAILY_LIMIT} and your \
+                 reason as --reason",
                 manifest.event,
                 local_time(next_midnight(now), &manifest.timezone)
             )
