@@ -1,6 +1,6 @@
 # Newcomers: `make demo`, then `make test`. Both do their own set-up.
 #
-#   setup        a C++ compiler, libclang, RocksDB (compiled once per machine)
+#   setup        a C++ compiler, libclang, RocksDB (from conda-forge if a conda client is there, else compiled once)
 #   setup-sim    protoc too, for the etcd client that the simulator links
 #   setup-tests  the programs that tests start, too
 #   demo         one whole event on this machine, with the loss of a zone in the middle
@@ -30,6 +30,8 @@ FUZZ_SECONDS ?= 60
 ONLY ?=
 # The simulator as the tests want it: with other features of the libraries, all would be compiled twice.
 BUILD_SIM := cargo test --locked --workspace --no-run --test seeds
+# What is shipped or measured links our own static RocksDB, whatever `make setup` took.
+FROM_SOURCE := rocksdb=$$(deploy/setup/rocksdb.sh source) && ROCKSDB_LIB_DIR=$$rocksdb
 
 .PHONY: setup setup-sim setup-tests demo drill sim mutants fuzz test test-long verify verify-cheap deny fix
 .PHONY: bench bench-limits bench-peers build doc package
@@ -50,8 +52,8 @@ build: setup
 
 # Two builds: a single one would give nodes the simulator's features of tokio, with its test clock.
 package: setup-sim
-	@cargo build --locked --release -p hongbao
-	@cargo build --locked --release -p sim
+	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
+	@$(FROM_SOURCE) cargo build --locked --release -p sim
 	@deploy/debian/build.sh $(TARGET)/release/hongbao hongbao.deb
 
 demo: build
@@ -103,8 +105,8 @@ fix: setup-tests
 	cargo clippy --locked --workspace --all-targets --features fuzz/check --fix --allow-dirty --allow-staged
 
 bench: setup
-	@cargo build --locked --release -p hongbao
-	@cargo test --locked --release --quiet -p access --lib a_winning_shake -- --ignored --nocapture >&2
+	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
+	@$(FROM_SOURCE) cargo test --locked --release --quiet -p access --lib a_winning_shake -- --ignored --nocapture >&2
 	@deploy/setup/bench.sh $(TARGET)/release/hongbao
 	@$(MAKE) --no-print-directory bench-limits >&2
 
@@ -112,7 +114,7 @@ bench-limits: setup
 	@deploy/setup/test.sh bench $(ONLY)
 
 bench-peers: setup
-	@cargo build --locked --release -p hongbao
+	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
 	@deploy/setup/bench-peers.sh $(TARGET)/release/hongbao
 	@deploy/setup/bench-queues.sh $(TARGET)/release/hongbao
 	@deploy/setup/bench-shake.sh $(TARGET)/release/hongbao

@@ -1,82 +1,115 @@
 #!/usr/bin/env bash
-# Compiles RocksDB once per machine, into the user's cache directory, and links it into the checkout.
+# Provides RocksDB once per machine, in the user's cache directory.
 #
-# The source is the one that the pinned `librocksdb-sys` crate carries, so library and bindings
-# always agree. Cargo would compile it again for every profile and feature set; this does it once,
-# several source files to a compiler call (the headers cost more than the code): about 8 minutes on
-# two cores instead of 22. Set HONGBAO_ROCKSDB_DIR to use a librocksdb.a of your own.
+#   rocksdb.sh           links .cache/rocksdb to conda-forge's build if a conda client can fetch it, else to our own
+#   rocksdb.sh source    prints the directory of our own build, for programs that leave this machine or are measured
+#
+# Set HONGBAO_ROCKSDB_DIR to use a librocksdb.a of your own in both cases.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-FILES_PER_CALL=12
+CONDA_CLIENTS=(micromamba mamba conda)
+CONDA_TIMEOUT_S=300
 
 say() { printf '%s\n' "$*" >&2; }
 
-link() {
-  mkdir -p .cache
-  ln -sfn "$1" .cache/rocksdb
+fail() {
+  say "$1"
+  exit 1
 }
 
-if [ -n "${HONGBAO_ROCKSDB_DIR:-}" ]; then
-  [ -f "$HONGBAO_ROCKSDB_DIR/librocksdb.a" ] || { say "HONGBAO_ROCKSDB_DIR=$HONGBAO_ROCKSDB_DIR holds no librocksdb.a"; exit 1; }
-  link "$(realpath "$HONGBAO_ROCKSDB_DIR")"
-  exit 0
-fi
+# The crate's version ends in RocksDB's, as in 0.19.0+11.8.1.
+crate_version=$(sed -n '/^name = "librocksdb-sys"/{n;s/version = "\(.*\)"/\1/p;}' Cargo.lock)
+[[ $crate_version == *+* ]] || fail "Cargo.lock names no librocksdb-sys with a version of RocksDB"
+version=${crate_version#*+}
+cache="${XDG_CACHE_HOME:-$HOME/.cache}/hongbao"
+compiled="$cache/rocksdb-$crate_version-$(uname -m)"
+prefix="$cache/rocksdb-$version-$(uname -m)-conda"
+checked="$prefix/.checked" # Written last, so that an interrupted installation is repeated.
 
-version=$(sed -n '/^name = "librocksdb-sys"/{n;s/version = "\(.*\)"/\1/p;}' Cargo.lock)
-[ -n "$version" ] || { say "Cargo.lock names no librocksdb-sys"; exit 1; }
-arch=$(uname -m)
-dir="${XDG_CACHE_HOME:-$HOME/.cache}/hongbao/rocksdb-$version-$arch"
-if [ -f "$dir/librocksdb.a" ]; then
-  link "$dir"
-  exit 0
-fi
+# Prints the name of the first conda client on the path.
+conda_client() {
+  local client
+  for client in "${CONDA_CLIENTS[@]}"; do
+    if command -v "$client" >/dev/null; then
+      echo "$client"
+      return
+    fi
+  done
+  return 1
+}
 
-cargo fetch --locked --quiet
-source=$(ls -d "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/librocksdb-sys-"$version" | head -n 1)
-[ -d "$source/rocksdb" ] || { say "cargo fetch left no source of librocksdb-sys $version"; exit 1; }
+# Prints the version that the installed library reports. That also shows that it links and loads on this machine.
+installed_version() {
+  local probe="$prefix/version"
+  "${CXX:-g++}" -x c++ - -o "$probe" -L "$prefix/lib" -Xlinker "-rpath=$prefix/lib" -lrocksdb <<'END' && "$probe"
+#include <cstdio>
+#include <string>
+namespace rocksdb { std::string GetRocksVersionAsString(bool with_patch); }
+int main() { std::puts(rocksdb::GetRocksVersionAsString(true).c_str()); }
+END
+}
 
-work="$dir.partial"
-rm -rf "$work"
-mkdir -p "$work"
-
-# One source file includes up to FILES_PER_CALL files of the same directory.
-grep -v build_version.cc "$source/rocksdb_lib_sources.txt" | tr -d '\r' | grep '[.]cc$' | sort |
-  awk -v most="$FILES_PER_CALL" -v out="$work" '
-    { dir = $0; sub("/[^/]*$", "", dir)
-      if (dir != last || n >= most) { chunk++; n = 0; last = dir }
-      n++
-      printf "#include \"%s\"\n", $0 > sprintf("%s/part_%03d.cc", out, chunk) }'
-cp "$source/build_version.cc" "$work/part_version.cc"
-
-export SOURCE="$source" WORK="$work" CXX="${CXX:-g++}"
-CXX_FLAGS="-O2 -fPIC -w -std=c++20 -include cstdint -DNDEBUG -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
-  -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
-  -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
-  -I$source/rocksdb/include -I$source/rocksdb -I$source"
-case "$arch" in
-  x86_64) CXX_FLAGS="$CXX_FLAGS -msse4.2 -mpclmul" ;;        # CRC32C in hardware: any server since 2011
-  aarch64) CXX_FLAGS="$CXX_FLAGS -march=armv8-a+crc+crypto" ;;
-esac
-export CXX_FLAGS
-
-compile() {
-  part=$1
-  if ! $CXX $CXX_FLAGS -c "$part" -o "${part%.cc}.o" 2>"${part%.cc}.log"; then
-    # Two files of this part do not go together: compile each alone.
-    rm -f "${part%.cc}.o"
-    sed -n 's/#include "\(.*\)"/\1/p' "$part" | while read -r file; do
-      $CXX $CXX_FLAGS -c "$SOURCE/rocksdb/$file" -o "${part%.cc}_$(basename "$file" .cc).o"
-    done
+# Installs conda-forge's build. If that fails, prints why.
+install_from_conda() {
+  local client found log="$prefix.log"
+  if ! client=$(conda_client); then
+    echo "no micromamba, mamba or conda is on the path to fetch it"
+    return 1
   fi
-  echo "done 1"
+  rm -rf "$prefix"
+  if ! timeout "$CONDA_TIMEOUT_S" "$client" create --yes --quiet --prefix "$prefix" \
+    --override-channels --channel conda-forge "rocksdb=$version" </dev/null >"$log" 2>&1; then
+    echo "$client could not install rocksdb $version from conda-forge (see $log)"
+    return 1
+  fi
+  if ! found=$(installed_version 2>>"$log"); then
+    echo "conda-forge's library does not load on this machine (see $log)"
+    return 1
+  fi
+  if [ "$found" != "$version" ]; then
+    echo "conda-forge's library is version $found, not $version"
+    return 1
+  fi
+  touch "$checked"
+  say "took RocksDB $version from conda-forge, with $client"
 }
-export -f compile
-say "compiling RocksDB $version into $dir, once on this machine"
-parts=("$work"/*.cc)
-ls -S "${parts[@]}" | xargs -P "$(nproc)" -I{} bash -euc 'compile {}' |
-  deploy/setup/progress.sh "compiling RocksDB" "${#parts[@]}"
-ar crs "$work/librocksdb.a" "$work"/*.o
-find "$work" -type f ! -name librocksdb.a -delete
-mv "$work" "$dir"
-link "$dir"
-say "done: $dir/librocksdb.a"
+
+# Prints the directory of a static library, and compiles one if there is none.
+static_library() {
+  if [ -n "${HONGBAO_ROCKSDB_DIR:-}" ]; then
+    [ -f "$HONGBAO_ROCKSDB_DIR/librocksdb.a" ] || fail "HONGBAO_ROCKSDB_DIR=$HONGBAO_ROCKSDB_DIR holds no librocksdb.a"
+    realpath "$HONGBAO_ROCKSDB_DIR"
+    return
+  fi
+  [ -f "$compiled/librocksdb.a" ] || deploy/setup/rocksdb-compile.sh "$compiled" "$crate_version" >&2 || return
+  echo "$compiled"
+}
+
+# Prints the directory of a library that is there already, or else of the one that is quickest to get.
+any_library() {
+  local reason
+  if [ -n "${HONGBAO_ROCKSDB_DIR:-}" ]; then
+    static_library
+  elif [ -e "$checked" ]; then
+    echo "$prefix/lib"
+  elif [ -f "$compiled/librocksdb.a" ]; then
+    echo "$compiled"
+  elif reason=$(install_from_conda); then
+    echo "$prefix/lib"
+  else
+    rm -rf "$prefix"
+    say "RocksDB has to be compiled: $reason"
+    static_library
+  fi
+}
+
+mkdir -p "$cache"
+case ${1:-} in
+  "")
+    library=$(any_library)
+    mkdir -p .cache
+    ln -sfn "$library" .cache/rocksdb
+    ;;
+  source) static_library ;;
+  *) fail "usage: rocksdb.sh [source]" ;;
+esac
