@@ -18,7 +18,7 @@ use world::clock::SystemClock;
 
 use super::cells::{self, Sheets};
 
-const WORKBOOK: &str = "gala/budget.xlsx";
+const WORKBOOK: &str = "spring/budget.xlsx";
 const ROLES: &str = r#"roles = ["voter", "control", "access", "opener", "settler", "payer"]"#;
 /// Deadline of a command, which may have to wait for the grace period.
 const ENDS_WITHIN: Duration = Duration::from_secs(180);
@@ -216,8 +216,8 @@ fn the_page_leads_from_workbook_to_archive_in_five_commands_and_three_approvals(
 
     company.types(&init).succeeds();
     company.edit_workbook(fill_in);
-    fs::create_dir(company.file("gala/pages")).unwrap();
-    fs::write(company.file("gala/pages/greeting.svg"), "<svg xmlns='http://www.w3.org/2000/svg'/>").unwrap();
+    fs::create_dir(company.file("spring/pages")).unwrap();
+    fs::write(company.file("spring/pages/greeting.svg"), "<svg xmlns='http://www.w3.org/2000/svg'/>").unwrap();
     let mut launching = company.types(&launch);
     assert!(launching.confirm(&mut office).contains("晨光汽水"));
     launching.shows("paying the winners");
