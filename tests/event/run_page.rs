@@ -217,7 +217,8 @@ fn the_page_leads_from_workbook_to_archive_in_five_commands_and_three_approvals(
     company.types(&init).succeeds();
     company.edit_workbook(fill_in);
     fs::create_dir(company.file("spring/pages")).unwrap();
-    fs::write(company.file("spring/pages/greeting.svg"), "<svg xmlns='http://www.w3.org/2000/svg'/>").unwrap();
+    fs::write(company.file("spring/pages/greeting.svg"), "<svg xmlns='http://www.w3.org/2000/svg'/>")
+        .unwrap();
     let mut launching = company.types(&launch);
     assert!(launching.confirm(&mut office).contains("晨光汽水"));
     launching.shows("paying the winners");
