@@ -11,6 +11,8 @@ mod account;
 mod directories;
 mod doubts;
 mod nodes;
+mod statement;
+mod work;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -38,6 +40,8 @@ pub use self::account::{Account, LostWin, UnbookedPurse, UserSum};
 pub use self::directories::check_rehearsal;
 use self::doubts::Survey;
 use self::nodes::ClusterNodes;
+pub use self::statement::Stated;
+use self::work::Situation;
 use super::payout::hold::{Holds, Replayed};
 use super::payout::{self, CLOCK_MARGIN, PayoutStep};
 use super::release::{self, Treasury};
@@ -60,7 +64,7 @@ pub struct CatchUpOptions {
     /// Further directories of the build, such as another treasurer's. Those beside it are found.
     pub with: Vec<PathBuf>,
     /// The sum that each user received, according to statements of the back end or the bank.
-    pub statement: Option<StatedPayments>,
+    pub statement: Option<Stated>,
     /// True if treasurers vouch that the directory holds the plan that was last in force.
     pub newest: bool,
     /// True if treasurers go on without what is lost, and write off payments that nothing explains.
@@ -70,7 +74,8 @@ pub struct CatchUpOptions {
 }
 
 /// Catches one build up, and returns the account. `Refused` until a second treasurer has approved it, and while
-/// something is missing that `options` do not accept. `NotFound` if the build has seen no restore.
+/// something is missing that `options` do not accept. `NotFound` if the build has seen no restore. `Invalid`
+/// for a statement whose payments could be paid again.
 pub fn catch_up<'a>(
     connected: &'a Connected,
     treasury: &'a Treasury,
@@ -83,6 +88,10 @@ pub fn catch_up<'a>(
         if armed(Mutant::RestoreNotBehind) {
             return Ok(account);
         }
+        let stated = match &options.statement {
+            Some(statement) => statement.usable()?,
+            None => None,
+        };
         check_rehearsal(&connected.cluster, given)?;
         deletion::check_kept(&*sources.kv, account.build).await?;
         let others = directories::others(given, &options.with)?;
@@ -90,7 +99,7 @@ pub fn catch_up<'a>(
             let build = if options.newest { given.clone() } else { given.newest_logged()? };
             let treasury = treasury_of(connected, sources, &build)?;
             account.dir = build.path;
-            return account_without_books(&treasury, &others, options, account).await;
+            return account_without_books(&treasury, &others, stated, account).await;
         };
         let mut build = given.clone();
         if restored.holds_event() {
@@ -114,7 +123,7 @@ pub fn catch_up<'a>(
         }
         let treasury = treasury_of(connected, sources, &build)?;
         account.dir = build.path;
-        let run = Run { connected, treasury: &treasury, options, restored };
+        let run = Run { connected, treasury: &treasury, options, stated, restored };
         run.run(&others, &mut account).await?;
         Ok(account)
     })
@@ -137,7 +146,7 @@ pub async fn has_payouts(treasury: &Treasury) -> Result<bool> {
 async fn account_without_books(
     treasury: &Treasury,
     others: &[BuildDir],
-    options: &CatchUpOptions,
+    stated: Option<&StatedPayments>,
     mut account: Account,
 ) -> Result<Account> {
     let sources = treasury.money().sources();
@@ -153,7 +162,7 @@ async fn account_without_books(
     let mut evidence = Evidence::open(sources, build.signer)?;
     let slots = build.manifest.slots.iter().map(|slot| (slot.slot, None)).collect();
     account.add_lost(&mut evidence, &slots).await?;
-    account.add_unbooked(&evidence, options.statement.as_ref())?;
+    account.add_unbooked(&evidence, stated)?;
     Ok(account)
 }
 
@@ -162,6 +171,8 @@ struct Run<'a> {
     /// Of the directory that is in force.
     treasury: &'a Treasury,
     options: &'a CatchUpOptions,
+    /// The payments of the options' statement, if it is usable.
+    stated: Option<&'a StatedPayments>,
     restored: Restored,
 }
 
@@ -194,7 +205,7 @@ impl Run<'_> {
         if let Some(signed) = &terms {
             account.needs_bank_files = survey.may_lack_files(&signed.terms, &self.restored);
             if self.restored.is_behind() && !self.options.accept_loss {
-                survey.check(&signed.terms, &self.restored, self.options.statement.is_some())?;
+                survey.check(&signed.terms, &self.restored, self.stated.is_some())?;
             }
         }
         if self.options.dry_run {
@@ -203,17 +214,14 @@ impl Run<'_> {
             return Ok(());
         }
 
-        let has_news =
-            survey.log.missing.count > 0 || survey.log.has_newer_orders || self.options.statement.is_some();
-        let is_vouched = self.restored.is_plan_in_doubt && account.plan_doubt.is_none();
-        let waives_files = self.restored.may_lack_bank_files && self.options.accept_loss;
-        let has_work = self.restored.awaits_back_end() || is_vouched || has_news || waives_files;
-        if has_work || survey.log.has_stopped_purse {
+        let work = self.situation(&survey, account).work();
+        tracing::debug!(?work, "catching up");
+        if !work.is_empty() {
             match &terms {
                 Some(signed) => self.with_grant(signed, &survey, &mut evidence, account).await?,
                 None => {
                     account.ended_slots = self.end_slots(&survey).await?;
-                    self.lift_hold(account, self.options.newest, false).await?;
+                    self.lift_hold(&survey, account, self.options.newest, false).await?;
                 }
             }
         }
@@ -226,6 +234,17 @@ impl Run<'_> {
         let slots = account::slots_at_risk(event.as_ref(), &self.restored);
         account.add_lost(&mut evidence, &slots).await?;
         account.add_books(self.kv()).await
+    }
+
+    fn situation<'s>(&'s self, survey: &'s Survey, account: &Account) -> Situation<'s> {
+        Situation {
+            restored: &self.restored,
+            log: &survey.log,
+            stated: self.stated,
+            doubts_plan: account.plan_doubt.is_some(),
+            needs_bank_files: account.needs_bank_files,
+            accept_loss: self.options.accept_loss,
+        }
     }
 
     async fn replay_holds(&self) -> Result<Replayed> {
@@ -271,8 +290,7 @@ impl Run<'_> {
         let build = self.treasury.build();
         let key = self.treasury.key()?;
         let ceiling = survey.ceiling().min(build.manifest.amount_fen);
-        let what =
-            survey.deed(self.options.statement.as_ref(), self.options.accept_loss, self.options.newest);
+        let what = survey.deed(self.stated, self.options.accept_loss, self.options.newest);
         self.await_upgrade().await?;
         let step = PayoutStep::CatchUp { terms: Box::new(signed.clone()), ceiling, what };
         let mandate = payout::request(self.connected, self.id(), step, &self.options.reason).await?;
@@ -290,7 +308,7 @@ impl Run<'_> {
             let has_unanswered = recovered.has_unanswered;
             account.add_recovered(recovered, before, release::sums(self.treasury.money(), self.id()).await?);
             // The grant's approval has covered the asker's word.
-            self.lift_hold(account, false, has_unanswered).await
+            self.lift_hold(survey, account, false, has_unanswered).await
         };
         let outcome = outcome.await;
         let step = PayoutStep::Finish { scope: Scope::CatchUp, end: End::of(&outcome, account.changes()) };
@@ -313,10 +331,7 @@ impl Run<'_> {
         let has_payers = terms.backend != Backend::File && may_have_paid;
         let now = payout::report(self.connected).await?.now_ms;
         let is_past_deadline = now >= terms.deadline_ms;
-        if has_payers
-            && self.restored.awaits_back_end()
-            && !self.options.accept_loss
-            && self.options.statement.is_none()
+        if has_payers && self.restored.awaits_back_end() && !self.options.accept_loss && self.stated.is_none()
         {
             doubts::check_remembered(terms.backend, now.since(self.restored.saved_ms))?;
         }
@@ -333,7 +348,7 @@ impl Run<'_> {
             restored: &self.restored,
             slots: slots.filter(had_begun).collect(),
             inquiry: has_payers.then_some(Inquiry { limits, is_past_deadline }),
-            stated: self.options.statement.as_ref().unwrap_or(&none_stated),
+            stated: self.stated.unwrap_or(&none_stated),
             accept_loss: self.options.accept_loss,
         };
         Ok(Replay::run(evidence, &parts).await?)
@@ -354,11 +369,14 @@ impl Run<'_> {
         Ok(event.slots.into_iter().map(|window| window.id).collect())
     }
 
-    async fn lift_hold(&self, account: &mut Account, is_vouched: bool, has_unanswered: bool) -> Result<()> {
-        let lacked_files =
-            self.restored.may_lack_bank_files || (self.restored.is_behind() && account.needs_bank_files);
-        let has_results = self.options.statement.as_ref().is_some_and(|stated| !stated.is_empty());
-        let may_lack_bank_files = lacked_files && !has_results && !self.options.accept_loss;
+    async fn lift_hold(
+        &self,
+        survey: &Survey,
+        account: &mut Account,
+        is_vouched: bool,
+        has_unanswered: bool,
+    ) -> Result<()> {
+        let may_lack_bank_files = self.situation(survey, account).may_lack_bank_files();
         let step = CatchUpStep::Finish {
             is_plan_in_doubt: account.plan_doubt.is_some(),
             is_vouched,

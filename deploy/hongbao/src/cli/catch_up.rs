@@ -9,7 +9,7 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use admin::money::catch_up::{
-    Account, CatchUpOptions, LostWin, UnbookedPurse, catch_up, check_rehearsal, has_payouts,
+    Account, CatchUpOptions, LostWin, Stated, UnbookedPurse, catch_up, check_rehearsal, has_payouts,
 };
 use admin::money::release::Treasury;
 use admin::money::users::{UserIds, shown};
@@ -20,7 +20,7 @@ use finance::profile::Profile;
 use finance::statement::{StatedPeriod, add_file};
 use kvsvr::api::KvError;
 use payment::payout::sums::Sums;
-use payment::reconcile::statement::{StatedPayments, Statement};
+use payment::reconcile::statement::Statement;
 use payment::restored::{self, Restored};
 use serde_json::json;
 use shell::hint::quoted;
@@ -153,7 +153,10 @@ async fn treasury(connected: &Connected, build: &BuildDir) -> Result<Treasury> {
 }
 
 /// Reads what each user has received; `None` without files.
-fn payments(files: &[PathBuf], profile: Option<&Path>, build: &BuildDir) -> Result<Option<StatedPayments>> {
+fn payments(files: &[PathBuf], profile: Option<&Path>, build: &BuildDir) -> Result<Option<Stated>> {
+    if files.is_empty() {
+        return Ok(None);
+    }
     let zone = timezone(&build.manifest.timezone);
     let period = StatedPeriod::new(None, None).map_err(failure)?;
     let profile = Profile::load(profile).map_err(failure)?;
@@ -164,18 +167,14 @@ fn payments(files: &[PathBuf], profile: Option<&Path>, build: &BuildDir) -> Resu
         }
     }
     let (payments, unnamed) = statement.payments_by_user();
-    if unnamed > 0 && !payments.is_empty() {
-        let message = format!(
-            "--statement names no user for {unnamed} of its payments, which could then be paid again: fill in their payees"
-        );
-        return Err(OpError::new(ErrorKind::Invalid, message));
-    }
-    if unnamed > 0 {
+    let stated = Stated { payments, unnamed };
+    // The step judges them too, but the caller should know before confirming.
+    if stated.usable()?.is_none() {
         eprintln!(
             "hongbao: warning: {unnamed} payments are ignored, because the statement does not name their users"
         );
     }
-    Ok((!payments.is_empty() || (!files.is_empty() && unnamed == 0)).then_some(payments))
+    Ok(Some(stated))
 }
 
 fn plan_changes(account: &Account) -> Vec<String> {

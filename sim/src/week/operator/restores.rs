@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use admin::error::{Context, ErrorKind, Result};
 use admin::event::amend;
-use admin::money::catch_up::{Account, CatchUpOptions, catch_up};
+use admin::money::catch_up::{Account, CatchUpOptions, Stated, catch_up};
 use admin::money::release::Revision;
 use bytes::Bytes;
 use node::cluster::snapshot::{self, NewDisk};
@@ -178,7 +178,7 @@ impl Operator {
             stated.entry(paid.payee).or_default().insert(paid.id.number, Fen::new(paid.fen));
         }
         let options = CatchUpOptions {
-            statement: Some(stated),
+            statement: Some(Stated { payments: stated, unnamed: 0 }),
             reason: REASON.to_owned(),
             ..CatchUpOptions::default()
         };

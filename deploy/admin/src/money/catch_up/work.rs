@@ -1,0 +1,182 @@
+//! Decides whether a run of catch-up has anything to change in the cluster. Pure.
+//!
+//! A catch-up may be repeated at any time. Changes need a second treasurer, so a run that finds no work only
+//! gives the account.
+//!
+//! Not here: whether the directories remember enough for that work (`doubts.rs`).
+
+use payment::reconcile::recover::LogSurvey;
+use payment::reconcile::statement::StatedPayments;
+use payment::restored::Restored;
+
+/// A reason to change the books, or the record of the restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Work {
+    /// The build has not caught up yet, or the back end has not answered about every user.
+    AskBackEnd,
+    /// The payout log has releases, orders, results or lapses that the books lack.
+    ReplayLog,
+    BookStatement,
+    /// An earlier run could not tell which plan was in force, and this one can.
+    ConfirmPlan,
+    /// Treasurers go on without files that may have gone to a bank.
+    WaiveBankFiles,
+    /// A payer has found that the back end disagrees with a purse.
+    RepairPurse,
+}
+
+/// What a run knows after it has gathered the directories.
+#[derive(Clone, Copy)]
+pub(super) struct Situation<'a> {
+    pub restored: &'a Restored,
+    pub log: &'a LogSurvey,
+    pub stated: Option<&'a StatedPayments>,
+    /// True if this run cannot tell which plan was in force.
+    pub doubts_plan: bool,
+    /// True if this run has found that the log may lack files which went to a bank.
+    pub needs_bank_files: bool,
+    pub accept_loss: bool,
+}
+
+impl Situation<'_> {
+    /// Lists the work of this run.
+    pub fn work(&self) -> Vec<Work> {
+        let Situation { restored, log, .. } = self;
+        let conditions = [
+            (Work::AskBackEnd, restored.awaits_back_end()),
+            (Work::ReplayLog, log.missing.count > 0 || log.has_newer_orders),
+            (Work::BookStatement, self.stated.is_some()),
+            (Work::ConfirmPlan, restored.is_plan_in_doubt && !self.doubts_plan),
+            (Work::WaiveBankFiles, restored.may_lack_bank_files && self.accept_loss),
+            (Work::RepairPurse, log.has_stopped_purse),
+        ];
+        conditions.into_iter().filter(|(_, is_due)| *is_due).map(|(work, _)| work).collect()
+    }
+
+    /// Returns true if the books may still lack a bank's files after this run.
+    pub fn may_lack_bank_files(&self) -> bool {
+        let is_first_run = self.restored.is_behind();
+        let lacked_files = self.restored.may_lack_bank_files || (is_first_run && self.needs_bank_files);
+        let has_results = self.stated.is_some_and(|stated| !stated.is_empty());
+        lacked_files && !has_results && !self.accept_loss
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use ticket::id::{BuildId, UserId};
+    use ticket::user::Login;
+    use world::UnixMs;
+
+    use super::*;
+
+    /// The parts of a [`Situation`].
+    struct Case {
+        restored: Restored,
+        log: LogSurvey,
+        stated: Option<StatedPayments>,
+        doubts_plan: bool,
+        needs_bank_files: bool,
+        accept_loss: bool,
+    }
+
+    impl Case {
+        /// Returns a build that has caught up completely, after a `change`.
+        fn caught_up(change: impl FnOnce(&mut Case)) -> Case {
+            let restored = Restored {
+                format: 1,
+                build: BuildId([7; 16]),
+                event: "gala".to_owned(),
+                saved_ms: UnixMs(100),
+                restored_ms: UnixMs(200),
+                took_opens: true,
+                caught_up_ms: Some(UnixMs(300)),
+                is_plan_in_doubt: false,
+                unanswered_since_ms: None,
+                may_lack_bank_files: false,
+            };
+            let mut case = Case {
+                restored,
+                log: LogSurvey::default(),
+                stated: None,
+                doubts_plan: false,
+                needs_bank_files: false,
+                accept_loss: false,
+            };
+            change(&mut case);
+            case
+        }
+
+        fn situation(&self) -> Situation<'_> {
+            Situation {
+                restored: &self.restored,
+                log: &self.log,
+                stated: self.stated.as_ref(),
+                doubts_plan: self.doubts_plan,
+                needs_bank_files: self.needs_bank_files,
+                accept_loss: self.accept_loss,
+            }
+        }
+    }
+
+    fn work(change: impl FnOnce(&mut Case)) -> Vec<Work> {
+        Case::caught_up(change).situation().work()
+    }
+
+    #[test]
+    fn a_build_that_has_caught_up_needs_no_work() {
+        assert_eq!(work(|_| {}), []);
+        assert_eq!(work(|case| case.accept_loss = true), []);
+    }
+
+    #[test]
+    fn the_back_end_is_asked_until_it_has_answered_about_every_user() {
+        assert_eq!(work(|case| case.restored.caught_up_ms = None), [Work::AskBackEnd]);
+        assert_eq!(work(|case| case.restored.unanswered_since_ms = Some(UnixMs(200))), [Work::AskBackEnd]);
+    }
+
+    #[test]
+    fn evidence_that_turns_up_later_is_booked() {
+        assert_eq!(work(|case| case.log.missing.add(120)), [Work::ReplayLog]);
+        assert_eq!(work(|case| case.log.has_newer_orders = true), [Work::ReplayLog]);
+        assert_eq!(work(|case| case.stated = Some(StatedPayments::new())), [Work::BookStatement]);
+        assert_eq!(work(|case| case.log.has_stopped_purse = true), [Work::RepairPurse]);
+    }
+
+    #[test]
+    fn a_doubted_plan_is_confirmed_only_by_a_run_without_that_doubt() {
+        let mut case = Case::caught_up(|case| case.restored.is_plan_in_doubt = true);
+        assert_eq!(case.situation().work(), [Work::ConfirmPlan]);
+        case.doubts_plan = true;
+        assert_eq!(case.situation().work(), []);
+    }
+
+    #[test]
+    fn bank_files_are_waived_only_if_treasurers_accept_the_loss() {
+        let mut case = Case::caught_up(|case| case.restored.may_lack_bank_files = true);
+        assert_eq!(case.situation().work(), []);
+        assert!(case.situation().may_lack_bank_files());
+        case.accept_loss = true;
+        assert_eq!(case.situation().work(), [Work::WaiveBankFiles]);
+        assert!(!case.situation().may_lack_bank_files());
+    }
+
+    #[test]
+    fn only_a_statement_with_results_replaces_bank_files() {
+        let mut case = Case::caught_up(|case| case.restored.may_lack_bank_files = true);
+        case.stated = Some(StatedPayments::new());
+        assert!(case.situation().may_lack_bank_files());
+        case.stated = Some(StatedPayments::from([(Login::Number(UserId(7)), BTreeMap::new())]));
+        assert!(!case.situation().may_lack_bank_files());
+    }
+
+    #[test]
+    fn only_the_first_run_records_that_bank_files_may_be_missing() {
+        let mut case = Case::caught_up(|case| case.needs_bank_files = true);
+        assert!(!case.situation().may_lack_bank_files());
+        case.restored.caught_up_ms = None;
+        assert!(case.situation().may_lack_bank_files());
+    }
+}
