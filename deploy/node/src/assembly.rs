@@ -132,6 +132,7 @@ impl Running {
             cluster,
             net: Arc::clone(&environment.net),
             clock: timekeeper.clock.clone(),
+            machine: environment.machine(),
             links: Arc::clone(&timekeeper.links),
             started_at: environment.clock.now(),
             kv,

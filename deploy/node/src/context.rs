@@ -24,6 +24,7 @@ use ticket::manifest::{MANIFEST_FORMAT_CAMPAIGN, Manifest, Roster};
 use ticket::sign::VerifyingKey;
 use tokio::sync::watch;
 use world::blocking::off_the_scheduler;
+use world::disk::Disk;
 use world::event_time::EventClock;
 use world::net::directory::Held;
 use world::net::{Net, RefusalCounters, Tls};
@@ -42,6 +43,7 @@ use crate::peers::node_list::NodeList;
 use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Links;
 use crate::peers::upgraded::{Answers, CAMPAIGNS, EDITIONS, MOVES, PURSES};
+use crate::process::storage::Storage;
 use crate::tally::Tally;
 
 /// Reads the body of a command. `Invalid` if it is longer than its route allows.
@@ -59,6 +61,14 @@ pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
     to_bytes(body, mebibytes_max << 20).await.context(ErrorKind::Invalid, what)
 }
 
+/// The parts of a node's environment that `hongbao doctor` asks about.
+pub(crate) struct Machine {
+    pub disk: Arc<dyn Disk>,
+    pub storage: Arc<dyn Storage>,
+    /// Maximum number of open files and connections.
+    pub descriptors: u64,
+}
+
 pub struct AdminContext {
     pub node: NodeId,
     /// The `cluster.toml` with which this node started. Nodes that came or left since are in `nodes`.
@@ -66,6 +76,7 @@ pub struct AdminContext {
     pub nodes: Arc<NodeList>,
     pub net: Arc<dyn Net>,
     pub clock: Arc<EventClock>,
+    pub(crate) machine: Machine,
     pub(crate) links: Arc<Links>,
     /// Event time at which this process started.
     pub(crate) started_at: UnixMs,

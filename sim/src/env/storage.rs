@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::error::{ErrorKind, OpError};
+use node::process::disk_probe::DiskMeasurement;
 use node::process::storage::Storage;
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -17,10 +18,14 @@ use replica::engine::sim::SimDisk;
 use replica::host::Engines;
 use replica::identity::{LOG_DIR, STATE_DIR};
 use replica::log::LogWriter;
+use world::Clock;
 use world::rng::Stream;
 
 use super::backend::EngineBackend;
 use super::rocks::{RocksDisk, Scratch};
+
+/// Size that a simulated disk reports. What a run stores is too little to count.
+const DISK_BYTES: u64 = 100 << 30;
 
 #[derive(Clone, Copy, Debug)]
 pub struct SyncTimes {
@@ -119,5 +124,16 @@ impl Storage for SimStorage {
         });
         let log_writer = LogWriter::start_task(log.clone(), pause);
         Ok(Engines { log, log_writer, state })
+    }
+
+    /// Reports the median sync. It draws none, so that measuring does not change the syncs that follow.
+    fn measure(&self, _data_dir: &Path, _clock: &dyn Clock) -> Result<DiskMeasurement, OpError> {
+        let pace = self.pace.lock();
+        let sync_ms = pace.times.min_ms.midpoint(pace.times.max_ms) + pace.slower_by_ms;
+        Ok(DiskMeasurement {
+            bytes: DISK_BYTES,
+            free_bytes: DISK_BYTES,
+            sync: Duration::from_millis(sync_ms),
+        })
     }
 }

@@ -10,12 +10,14 @@ use std::sync::atomic::Ordering;
 use admin::config::QUEUE_GROUPS_FROM;
 use admin::error::OpError;
 use bytes::Bytes;
+use node::process::disk_probe::DiskMeasurement;
 use node::process::storage::Storage;
 use payment::payout::id::PURSES;
 use payment::payout::purse::Purse;
 use replica::engine::{Batch, Engine, EngineError, Op, View, Visit};
 use replica::host::Engines;
 use replica::state::machine_key;
+use world::Clock;
 
 use crate::env::storage::SimStorage;
 use crate::env::time;
@@ -32,6 +34,10 @@ impl Storage for Recorded {
         let engines = self.storage.open(data_dir)?;
         let state = Arc::new(PurseRecorder { engine: engines.state, shared: Arc::clone(&self.shared) });
         Ok(Engines { state, ..engines })
+    }
+
+    fn measure(&self, data_dir: &Path, clock: &dyn Clock) -> Result<DiskMeasurement, OpError> {
+        self.storage.measure(data_dir, clock)
     }
 }
 

@@ -11,6 +11,7 @@ use world::disk::Disk;
 use world::net::{Line, Net, Tls, UserThreads};
 use world::{Clock, UnixMs};
 
+use crate::context::Machine;
 use crate::process::storage::Storage;
 
 #[derive(Clone)]
@@ -32,6 +33,16 @@ pub struct Environment {
     pub line: Option<Arc<dyn Line>>,
     /// The defaults, except in tests.
     pub tuning: Tuning,
+}
+
+impl Environment {
+    pub(super) fn machine(&self) -> Machine {
+        Machine {
+            disk: Arc::clone(&self.disk),
+            storage: Arc::clone(&self.storage),
+            descriptors: self.descriptors,
+        }
+    }
 }
 
 /// Timeouts and limits that depend on each other, and so cannot be set in `cluster.toml`.

@@ -18,10 +18,11 @@ use replica::host::Engines;
 use replica::identity::{self, Identity, LOG_DIR, STATE_DIR};
 use replica::log::LogWriter;
 use replica::log::skip::{self, Skip};
-use world::GroupId;
 use world::disk::Disk;
+use world::{Clock, GroupId};
 
 use crate::peers::layout::Layout;
+use crate::process::disk_probe::{self, DiskMeasurement};
 use crate::process::resources::{self, Resources};
 
 pub trait Storage: Send + Sync + 'static {
@@ -32,6 +33,11 @@ pub trait Storage: Send + Sync + 'static {
     /// Returns the bytes that the state of all groups takes, for display; 0 if unknown.
     fn state_bytes(&self, _data_dir: &Path) -> u64 {
         0
+    }
+
+    /// Measures the disk below the engines, which by default is the real one. It may block.
+    fn measure(&self, data_dir: &Path, clock: &dyn Clock) -> Result<DiskMeasurement> {
+        disk_probe::measure(data_dir, clock)
     }
 }
 
