@@ -6,6 +6,7 @@ pub mod distribute;
 mod edition;
 pub mod issues;
 pub mod names;
+pub mod resource_copies;
 pub mod resources;
 
 use access::records;

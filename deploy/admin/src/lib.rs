@@ -10,6 +10,7 @@ pub mod clients;
 pub mod cluster;
 pub mod config;
 pub mod connection;
+pub mod doctor;
 pub mod error;
 pub mod event;
 pub mod http;

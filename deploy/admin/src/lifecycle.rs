@@ -20,6 +20,7 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::api::{EventReport, ResourcesReport};
 use crate::connection::Connected;
+use crate::doctor::{Caller, Checks};
 use crate::error::{OpError, Result};
 use crate::event::copies;
 use crate::event::distribute::{BuildDir, PushProgress};
@@ -39,6 +40,8 @@ pub enum Notice<'a> {
     Waiting(&'a str),
     Pushed(PushProgress),
     Warning(&'a str),
+    /// The checks of a launch have found this. It may be nothing.
+    Checked(&'a Checks),
 }
 
 /// The side of a procedure that needs a person or the planner.
@@ -48,8 +51,8 @@ pub trait Attendant: Sync {
     /// Loads the packets that are credited at once.
     fn load_instant<'a>(&'a self, run: &'a Procedure<'a>) -> Pending<'a, u64>;
 
-    /// Fails unless the cluster is ready for the build.
-    fn check_health<'a>(&'a self, run: &'a Procedure<'a>) -> Pending<'a, ()>;
+    /// Describes the operator's machine, with which a launch compares the cluster.
+    fn caller(&self, connected: &Connected) -> Result<Caller>;
 
     /// Shows the plan and the event as it `would` be, and fails unless the operator agrees.
     fn review<'a>(&'a self, run: &'a Procedure<'a>, would: &'a EventReport) -> Pending<'a, ()>;

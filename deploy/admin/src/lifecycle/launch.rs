@@ -10,10 +10,11 @@ use std::time::Duration;
 use ticket::control::{EventRecord, EventState};
 use ticket::digest::Digest;
 
-use super::{Pending, Procedure};
+use super::{Notice, Pending, Procedure};
 use crate::api::history::EventList;
 use crate::api::{Accept, EventOutcome, EventReport};
 use crate::connection::Connected;
+use crate::doctor;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event;
 use crate::event::distribute::{BuildDir, Schedule};
@@ -108,8 +109,7 @@ impl<'a> Procedure<'a> {
             if let Some(pages) = &options.pages {
                 self.publish(pages).await?;
             }
-            self.step("checking the cluster");
-            self.attendant.check_health(&self).await?;
+            self.check_health().await?;
             let would = self.activate(options, true).await?;
             self.attendant.review(&self, &would.report).await?;
 
@@ -149,6 +149,16 @@ impl<'a> Procedure<'a> {
             self.obtain_approval_with_delay(&[follow], in_ms(options.delay)).await?;
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
+    }
+
+    /// Runs the checks of `doctor`. `Unhealthy` unless the cluster is ready for the build.
+    async fn check_health(&self) -> Result<()> {
+        self.step("checking the cluster");
+        let caller = self.attendant.caller(self.connected)?;
+        let checks =
+            doctor::examine_for_launch(self.connected, &caller, Some(self.build.roster.clone())).await;
+        self.attendant.tell(Notice::Checked(&checks));
+        checks.verdict()
     }
 
     /// Fails if a later launch has moved the directory aside while this one waited for people.

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use admin::api::activity::LinkReport;
 use admin::config::{Cluster, Node};
+pub use admin::doctor::warnings::clock_warning as warning;
 use admin::http::{HttpClient, admin_call, client_of};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Method;
 use parking_lot::Mutex;
-use world::event_time::{AGREE_WITHIN, EventClock};
+use world::event_time::EventClock;
 use world::net::Net;
 use world::{Clock, NodeId, UnixMs, ZoneId};
 
@@ -106,30 +107,5 @@ impl Timekeeper {
             }
             _ => {}
         }
-    }
-}
-
-/// Describes a wall clock that is this far ahead, with the fix; `None` if it is within tolerance.
-pub fn warning(ahead_ms: i64) -> Option<String> {
-    let off = Duration::from_millis(ahead_ms.unsigned_abs());
-    let amount = admin::text::span(ahead_ms.unsigned_abs());
-    let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
-    (AGREE_WITHIN < off).then(|| {
-        format!(
-            "the wall clock is {amount} {side} the other zones' clocks. Slots follow the time on which two \
-             zones agree. Check `chronyc tracking` or `timedatectl timesync-status`"
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_wrong_clock_makes_a_warning() {
-        assert_eq!((warning(250), warning(-250)), (None, None));
-        assert!(warning(-3_600_000).is_some_and(|text| text.contains("1h behind the other zones'")));
-        assert!(warning(251).is_some_and(|text| text.contains("251ms ahead of")));
     }
 }

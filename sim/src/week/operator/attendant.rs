@@ -2,11 +2,13 @@
 
 use admin::api::EventReport;
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError};
+use admin::doctor::Caller;
+use admin::error::{OpError, Result};
 use admin::lifecycle::{Attendant, Notice, Pending, Procedure};
 use admin::money::release::Treasury;
 
 use super::REASON;
+use crate::week::outside::now;
 
 struct Script;
 
@@ -30,13 +32,12 @@ impl Attendant for Script {
         shell::instant::load(run.money, run.build)
     }
 
-    /// Requires every node to serve. The other checks of `doctor` are about real machines.
-    fn check_health<'a>(&'a self, run: &'a Procedure<'a>) -> Pending<'a, ()> {
-        Box::pin(async move {
-            for (node, report) in run.connected.reports(&run.connected.cluster.nodes).await {
-                ErrorKind::Unavailable.unless(report?.serving, || format!("{node} does not serve"))?;
-            }
-            Ok(())
+    fn caller(&self, connected: &Connected) -> Result<Caller> {
+        Ok(Caller {
+            file: connected.cluster.clone(),
+            program: node::health::program::current(),
+            certificate_expires: None,
+            now: now(),
         })
     }
 

@@ -76,7 +76,11 @@ impl Operator {
             follows: true,
             ..LaunchOptions::default()
         };
-        self.command(async |connected| procedure(connected, &treasury).launch(&options).await).await?;
+        self.command(async |connected| match procedure(connected, &treasury).launch(&options).await {
+            Err(failure) if failure.kind == ErrorKind::Unhealthy => not_yet(failure.message),
+            outcome => outcome,
+        })
+        .await?;
         self.push(&dir).await?;
 
         let build = dir.manifest.build;

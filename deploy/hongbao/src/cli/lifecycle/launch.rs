@@ -114,7 +114,7 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     if common.dry_run {
         let shown = json!({ "dry_run": true, "plan": summary, "scheme": scheme, "steps": steps });
         print(format, &shown, |_| common.outline(&steps))?;
-        return if has_begun { Ok(()) } else { doctor::check_ready(target, &connected, None).await };
+        return if has_begun { Ok(()) } else { check_health(target, &connected).await };
     }
     eprintln!("{}", common.outline(&steps));
 
@@ -152,6 +152,14 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     }
     eprintln!("{launched}");
     follow(procedure, args, shown, format).await
+}
+
+/// Runs the launch's checks of the cluster for a dry run, which has no build.
+async fn check_health(target: &Target, connected: &Connected) -> Result<()> {
+    let caller = doctor::caller(target, connected)?;
+    let checks = admin::doctor::examine_for_launch(connected, &caller, None).await;
+    doctor::print_complaints(&checks);
+    checks.verdict()
 }
 
 /// Pays the winners until the event is over, and then prints the result of the whole command.

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 
 use admin::api::EventReport;
 use admin::connection::Connected;
+use admin::doctor::Caller;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::PushProgress;
 use admin::lifecycle::{Attendant, Notice, Pending, Procedure};
@@ -88,6 +89,7 @@ impl Attendant for Terminal<'_> {
             Notice::Waiting(what) => self.waits.show(|| printable(what)),
             Notice::Pushed(progress) => (self.show_push)(progress),
             Notice::Warning(what) => eprintln!("hongbao: warning: {}", printable(what)),
+            Notice::Checked(checks) => doctor::print_complaints(checks),
         }
     }
 
@@ -95,8 +97,8 @@ impl Attendant for Terminal<'_> {
         instant::load(run.money, run.build)
     }
 
-    fn check_health<'a>(&'a self, run: &'a Procedure<'a>) -> Pending<'a, ()> {
-        Box::pin(doctor::check_ready(self.target, run.connected, Some(run.build.roster.clone())))
+    fn caller(&self, connected: &Connected) -> Result<Caller> {
+        doctor::caller(self.target, connected)
     }
 
     fn review<'a>(&'a self, run: &'a Procedure<'a>, would: &'a EventReport) -> Pending<'a, ()> {

@@ -1,9 +1,15 @@
 //! Each flaw is found by its own check.
 
-use admin::api::Judgement;
-use admin::error::OpError;
+use std::collections::BTreeMap;
 
+use ticket::digest::Digest;
+use world::subject::PersonRole;
+
+use super::machines::{DESCRIPTORS_MIN, SYNC_US_MAX};
 use super::*;
+use crate::api::{Judgement, MachineReport};
+use crate::error::{ErrorKind, OpError};
+use crate::security::people::Person;
 
 fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)> {
     let cluster = Digest::of(b"ours");
@@ -20,7 +26,7 @@ fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)
     change(&mut machine);
     check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster, &[]);
     checks
-        .0
+        .lines
         .iter()
         .filter(|line| line.verdict != Verdict::Ok)
         .map(|line| (line.check, line.verdict))
@@ -49,7 +55,7 @@ fn said_of(b1: Option<Program>) -> Vec<String> {
     let node = |name: &str| name.parse().expect("a node");
     let mut checks = Checks::default();
     check_programs(&mut checks, &[(node("a1"), Some(own.clone())), (node("b1"), b1)], &own);
-    checks.0.into_iter().map(|line| line.detail).collect()
+    checks.lines.into_iter().map(|line| line.detail).collect()
 }
 
 #[test]
@@ -78,8 +84,8 @@ fn what_was_not_measured_is_not_sound() {
     let mut checks = Checks::default();
     let full = OpError::new(ErrorKind::Other, "no space left");
     check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""), &[]);
-    assert_eq!(checks.0.len(), 1, "{checks:?}");
-    assert!(checks.0[0].verdict == Verdict::Fail, "{checks:?}");
+    assert_eq!(checks.lines.len(), 1, "{checks:?}");
+    assert!(checks.lines[0].verdict == Verdict::Fail, "{checks:?}");
 }
 
 #[test]

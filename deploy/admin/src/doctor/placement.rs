@@ -2,9 +2,10 @@
 //!
 //! Not here: whether the holders serve, which their reports say.
 
-use admin::cluster::placement::Placement;
-use admin::config::Cluster;
 use world::GroupId;
+
+use crate::cluster::placement::Placement;
+use crate::config::{Cluster, GroupList};
 
 /// Describes moves that have not ended, and groups that are not where the file says, with the fix.
 pub(super) fn differences(file: &Cluster, placement: &Placement) -> Vec<String> {
@@ -17,7 +18,7 @@ pub(super) fn differences(file: &Cluster, placement: &Placement) -> Vec<String> 
     }
     let elsewhere = placement.towards(&Placement::as_configured(file));
     if !elsewhere.is_empty() {
-        let groups: admin::config::GroupList = elsewhere.iter().map(|it| GroupId(it.group)).collect();
+        let groups: GroupList = elsewhere.iter().map(|it| GroupId(it.group)).collect();
         found.push(format!(
             "this cluster.toml lists other holders for {groups}: get the current file, or move them with `hongbao kv \
              rebalance --as-configured`"

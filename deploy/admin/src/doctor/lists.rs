@@ -4,8 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use admin::cluster::nodes::NodesReport;
 use world::NodeId;
+
+use crate::cluster::nodes::NodesReport;
 
 /// Describes each node about which `file` and the nodes' `views` disagree, with the fix.
 pub(super) fn differences(file: &BTreeSet<NodeId>, views: &[(NodeId, NodesReport)]) -> Vec<String> {
@@ -41,15 +42,14 @@ mod tests {
     use ticket::digest::Digest;
 
     use super::*;
-    use shell::cluster_dir::node;
-    use shell::cluster_dir::ports::Ports;
+    use crate::cluster::nodes::tests::described;
 
     fn ids(names: &[&str]) -> BTreeSet<NodeId> {
         names.iter().map(|name| name.parse().expect("a node")).collect()
     }
 
     fn found(file: &[&str], listed: &[&str], removed: &[&str]) -> String {
-        let nodes = ids(listed).into_iter().map(|id| node(id, "host", Ports::DEFAULT)).collect();
+        let nodes = listed.iter().map(|name| described(name, "host")).collect();
         let settings = Digest::of(b"");
         let view = NodesReport {
             nodes,
