@@ -7,6 +7,7 @@ mod attendant;
 mod events;
 mod files;
 mod holds;
+mod launches;
 mod machines;
 mod payouts;
 mod restores;
@@ -248,6 +249,8 @@ impl Operator {
             }
             Step::Overdue => self.pass_next_deadline().boxed_local(),
             Step::NextEvent => self.next_event().boxed_local(),
+            Step::Relaunch => self.relaunch(number).boxed_local(),
+            Step::Abandon => async move { self.abandon() }.boxed_local(),
             Step::Amend => self.amend(number).boxed_local(),
             Step::Undo => self.undo(number).boxed_local(),
             Step::StopSponsor => self.stop_sponsor(number).boxed_local(),

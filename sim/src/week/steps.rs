@@ -36,6 +36,10 @@ pub enum Step {
     Overdue,
     /// The event is closed, and the next one is activated.
     NextEvent,
+    /// `event launch` is repeated, with the inputs from which the event began.
+    Relaunch,
+    /// Finance builds the next event from another budget, and does not activate it.
+    Abandon,
     /// The event is amended.
     Amend,
     /// The newest amendment is taken back.
@@ -142,6 +146,8 @@ const EPISODES: &[(u32, &[Step])] = {
         (1, &[FailOver, Hold, WinHalf, Release, Unhold, ZoneBack]),
         (1, &[Day]),
         (2, &[NextEvent, Snapshot, WinHalf, Release]),
+        (1, &[Abandon, NextEvent, Snapshot]),
+        (2, &[Relaunch]),
         (4, &[Amend, Win, Release]),
         (1, &[Amend, Undo]),
         (1, &[Amend, Snapshot, Undo]),

@@ -56,6 +56,17 @@ fn an_event_outlives_its_directory_a_node_and_a_zone() {
 }
 
 #[test]
+fn a_repeated_launch_finds_the_plan_in_force() {
+    play("relaunch,amend,relaunch,lose-build,relaunch");
+}
+
+#[test]
+fn a_launch_moves_an_abandoned_build_aside() {
+    let summary = play("abandon,next-event");
+    assert_eq!(summary["faults"]["builds-moved-aside"], 1, "{summary}");
+}
+
+#[test]
 #[ignore = "long: plays three more weeks"]
 fn orders_that_the_wallet_paid_with_other_amounts_are_paid_once() {
     play("hide-payments,win,release,close-orders");

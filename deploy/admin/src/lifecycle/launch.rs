@@ -3,21 +3,27 @@
 //! Invariant: the second treasurer is asked only after every check has passed, and users see nothing before the
 //! approval.
 
+mod directory;
+mod reuse;
+mod rules;
+
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use ticket::control::{EventRecord, EventState};
+use ticket::control::EventRecord;
 use ticket::digest::Digest;
 
+pub use self::directory::{Found, LaunchInputs, judge_existing, load_existing};
+pub use self::reuse::Refusal;
+pub use self::rules::{check_may_follow, check_timetable, check_vacant, nodes_per_zone};
 use super::{Notice, Pending, Procedure};
 use crate::api::history::EventList;
-use crate::api::{Accept, EventOutcome, EventReport};
+use crate::api::{Accept, EventOutcome};
 use crate::connection::Connected;
 use crate::doctor;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event;
-use crate::event::distribute::{BuildDir, Schedule};
+use crate::event::distribute::Schedule;
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
 use crate::money::release::delay::in_ms;
@@ -52,17 +58,6 @@ pub struct LaunchOptions {
     pub delay: Duration,
 }
 
-/// Refuses a new event while another one runs. Nothing needs to be built for this check.
-pub fn check_vacant(report: &EventReport) -> Result<()> {
-    let runs = |event: &&EventRecord| matches!(event.state, EventState::Open | EventState::Paused);
-    let Some(event) = report.event.as_ref().filter(runs).map(EventRecord::title) else { return Ok(()) };
-    let message = format!(
-        "event {event} is still running, and a cluster runs one event at a time: finish or amend it; `hongbao \
-         event show` prints the next command"
-    );
-    Err(OpError::new(ErrorKind::Conflict, message))
-}
-
 /// Refuses the id of an earlier event. The same workbook would hand out its whole budget a second time.
 pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
     let EventList { events, .. } = connected.get("/v1/events").await?;
@@ -77,28 +72,13 @@ pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
     Err(OpError::new(ErrorKind::Conflict, message))
 }
 
-/// Chooses a new name for the directory of an abandoned launch, whose build this cluster has not activated.
-/// `Conflict` if another cluster is known to have. The directory is kept, because an activation's answer can be lost.
-pub fn place_aside(build: &BuildDir) -> Result<PathBuf> {
-    if build.may_have_begun() {
-        let message = format!(
-            "{} was built from other inputs, and its event may have run: name a new directory with --build",
-            build.path.display()
-        );
-        return Err(OpError::new(ErrorKind::Conflict, message));
-    }
-    let name = build.path.file_name().unwrap_or_default().to_string_lossy();
-    let mut places =
-        (1..=u32::MAX).map(|number| build.path.with_file_name(format!("{name}-unused-{number}")));
-    Ok(places
-        .find(|place| !build.disk.exists(place))
-        .expect("a folder has fewer entries than there are numbers"))
-}
-
 impl<'a> Procedure<'a> {
     /// Deploys and activates the build. If it is active already, the nodes only get what they lack.
     pub fn launch(self, options: &'a LaunchOptions) -> Pending<'a, EventOutcome> {
         Box::pin(async move {
+            if options.follows {
+                check_may_follow(&self.connected.cluster)?;
+            }
             let build = self.build.manifest.build;
             deletion::check_kept(&*self.money.sources().kv, build).await?;
             if let (Some(event), _) = event::of_build(self.connected, build).await? {

@@ -1,18 +1,17 @@
 //! The life of an event: activating, amending, closing, refunding and deleting it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{Accept, EventRequest, Step};
+use admin::api::{EventRequest, Step};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use admin::event;
 use admin::event::amend::{self, AmendRequest};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::finish::{FinishOptions, FinishOutcome};
-use admin::lifecycle::launch::LaunchOptions;
 use admin::lifecycle::wait::Wait;
 use admin::money::archive;
 use admin::money::deletion::{CheckedDeletion, DAILY_LIMIT};
@@ -24,32 +23,17 @@ use ticket::rules::{UNSET, sponsor_key};
 use world::rng::Seed;
 
 use super::attendant::procedure;
+use super::launches::{backup, folder};
 use super::{Done, Event, Operator, Phase, not_yet, skip_to};
-use crate::drill::Slots;
-use crate::env::time::{self, EPOCH_MS};
+use crate::env::time;
 use crate::event::{Minted, terms, write_tree};
 use crate::history::week::{EventOutcome, SeenEvent, ShownPurse};
 use crate::host::operator::amender::plan_amended;
-use crate::knobs::Knobs;
 use crate::schedule::{Change, list};
 use crate::week::outside::now;
 
 const ARCHIVE: &str = "event.archive";
-const SLOT_MS: u64 = 3_600_000;
-const FIRST_SLOT_AFTER_MS: u64 = SLOT_MS / 6;
-/// Shorter than a ticket's life, and so long that an event outlasts `deadline_days`.
-const BETWEEN_SLOTS_MS: u64 = 19 * SLOT_MS;
 const CHANGES_PER_AMENDMENT: u32 = 3;
-
-/// Returns the folder with all directories of an event.
-pub fn folder(number: usize) -> PathBuf {
-    PathBuf::from(format!("/events/{number}"))
-}
-
-/// Returns the copy of an event's original directory, which was made before it began.
-pub fn backup(number: usize) -> PathBuf {
-    PathBuf::from(format!("/backups/{number}/build"))
-}
 
 impl Operator {
     pub(super) fn load(&self, path: &Path) -> Result<BuildDir> {
@@ -62,25 +46,10 @@ impl Operator {
             self.events[number].phase = Phase::Closed;
         }
         let number = self.events.len();
-        let first_ms = now().0 - EPOCH_MS + FIRST_SLOT_AFTER_MS;
-        let slots = Slots { first_ms, length_ms: SLOT_MS, gap_ms: BETWEEN_SLOTS_MS, count: self.knobs.slots };
-        let knobs = Knobs { slots_at: Some(slots), ..self.knobs.clone() };
+        let knobs = self.next_knobs();
         let minted = Minted::mint(self.chance.random(), &knobs, &[])?;
-        let path = folder(number).join("build");
-        write_tree(&self.disk, &path, &minted.build);
         write_tree(&self.disk, &backup(number), &minted.build);
-        let dir = self.load(&path)?;
-        let treasury = self.treasury(&dir)?;
-        let options = LaunchOptions {
-            accept: BTreeSet::from([Accept::Seeded]),
-            follows: true,
-            ..LaunchOptions::default()
-        };
-        self.command(async |connected| match procedure(connected, &treasury).launch(&options).await {
-            Err(failure) if failure.kind == ErrorKind::Unhealthy => not_yet(failure.message),
-            outcome => outcome,
-        })
-        .await?;
+        let (dir, _) = self.launch(number, true).await?;
         self.push(&dir).await?;
 
         let build = dir.manifest.build;

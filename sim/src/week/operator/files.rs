@@ -22,7 +22,7 @@ use ticket::money::Fen;
 use world::UnixMs;
 use world::disk::Disk;
 
-use super::events::folder;
+use super::launches::folder;
 use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
 use crate::env::time;
 use crate::history::week::PaidBy;

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 
-use super::events::{backup, folder};
+use super::launches::{backup, folder, original};
 use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
 use crate::env::time;
 use crate::history::week::{PaidBy, SeenRestore};
@@ -193,7 +193,7 @@ impl Operator {
         }
         self.events[number].has_lost_directory = true;
         self.disk.remove_tree(&folder(number));
-        let original = folder(number).join("build");
+        let original = original(number);
         self.disk.copy_tree(&backup(number), &self.disk, &original);
         let original = self.load(&original)?;
         let out = folder(number).join("recovered");

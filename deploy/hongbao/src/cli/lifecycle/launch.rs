@@ -1,8 +1,7 @@
 //! `hongbao event launch`: checks and builds the plan, and runs the launch.
 //!
-//! Invariant: an existing directory is used only if it was built from the same inputs, and is never deleted.
+//! Not here: the rules of a launch, such as the use of an existing directory (`admin::lifecycle::launch`).
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +12,21 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::Procedure;
-use admin::lifecycle::launch::{LaunchOptions, Timing, check_id_is_new, check_vacant, place_aside};
+use admin::lifecycle::launch::{
+    Found, LaunchInputs, LaunchOptions, Refusal, Timing, check_id_is_new, check_may_follow, check_timetable,
+    check_vacant, judge_existing, load_existing, nodes_per_zone,
+};
 use admin::money::Money;
 use admin::money::release::{Followed, Progress};
 use clap::Args;
 use plan::{BuildOptions, Placement, Plan};
 use serde_json::{Value, json};
 use shell::hint::quoted;
-use shell::options::{Target, newest};
+use shell::options::{Target, announce};
 use shell::output::{Format, print};
 use shell::planner::{self, RequestedChanges};
 use shell::progress::Meter;
 use world::disk::RealDisk;
-use world::subject::NodeRole;
 use world::text::printable;
 
 use super::next::finish_command;
@@ -67,23 +68,27 @@ pub(crate) struct LaunchArgs {
     target: Target,
 }
 
-/// The content of the directory that `--build` names.
-enum Found {
-    Nothing,
-    /// A build of other inputs that was not activated, and the name that it is to get.
-    Abandoned {
-        aside: PathBuf,
-    },
-    /// A build of these inputs.
-    Built {
-        build: Box<BuildDir>,
-        has_begun: bool,
-    },
+/// The files and the scheme that the command names.
+struct NamedInputs<'a> {
+    files: &'a Inputs,
+    scheme: &'a str,
 }
 
-impl Found {
-    fn has_begun(&self) -> bool {
-        matches!(self, Found::Built { has_begun: true, .. })
+impl LaunchInputs for NamedInputs<'_> {
+    fn scheme(&self) -> &str {
+        self.scheme
+    }
+
+    fn are_in(&self, build: &BuildDir) -> bool {
+        let budget = Some(self.files.budget.clone());
+        let script = Some(self.files.script());
+        RequestedChanges { budget, script, scheme: None, carry_over: false }.are_in(build, build)
+    }
+
+    fn file_inside(&self, dir: &Path) -> Option<PathBuf> {
+        let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let files = [self.files.budget.clone(), self.files.script()];
+        files.into_iter().find(|file| resolved(file).starts_with(resolved(dir)))
     }
 }
 
@@ -96,10 +101,8 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     let scheme = choose_scheme(args.scheme.as_deref(), &plan)?;
     common.check(&summary.event)?;
     let connected = common.why.give(target.connect()?);
-    if args.follow && connected.cluster.payout.is_none() {
-        let message =
-            "this cluster pays nobody, because cluster.toml has no table [payout]: leave --follow out";
-        return Err(OpError::new(ErrorKind::Invalid, message));
+    if args.follow {
+        check_may_follow(&connected.cluster)?;
     }
     eprintln!("{}", describe_checked(&plan, connected.cluster.payout.as_slice()));
     let found = args.find_build(&connected, &scheme).await?;
@@ -190,70 +193,28 @@ fn choose_scheme(named: Option<&str>, plan: &Plan) -> Result<String> {
     Ok(named.to_owned())
 }
 
-/// Counts the access nodes that every zone has, from number 1 on. Any others share those nodes' files.
-fn nodes_per_zone(cluster: &Cluster) -> u8 {
-    let zones: BTreeSet<_> = cluster.nodes.iter().map(|node| node.id.zone()).collect();
-    let issuers = cluster.nodes.iter().filter(|node| node.plays(NodeRole::Access));
-    let is_in_every_zone =
-        |number: &u8| issuers.clone().filter(|node| node.id.number() == *number).count() == zones.len();
-    (1..=u8::MAX).take_while(is_in_every_zone).last().unwrap_or(1)
-}
-
 impl LaunchArgs {
     /// Finds out what an earlier run has built.
     async fn find_build(&self, connected: &Connected, scheme: &str) -> Result<Found> {
-        if !self.build.join("manifest.json").exists() {
-            let is_empty = self.build.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-            if self.build.exists() && !is_empty {
-                let message = format!(
-                    "{} exists, and holds no build: name a new directory with --build",
-                    self.build.display()
-                );
-                return Err(OpError::new(ErrorKind::Conflict, message));
-            }
-            return Ok(Found::Nothing);
-        }
-        let build = newest(connected, &self.build)?;
-        let has_begun = admin::event::of_build(connected, build.manifest.build).await?.0.is_some();
-        let budget = Some(self.inputs.budget.clone());
-        // An amendment may have switched the scheme since this command first ran.
-        let scheme = build.manifest.amendment().is_none().then(|| scheme.to_owned());
-        let inputs =
-            RequestedChanges { budget, script: Some(self.inputs.script()), scheme, carry_over: false };
-        if inputs.are_in(&build, &build) {
-            return Ok(Found::Built { build: Box::new(build), has_begun });
-        }
-        if !has_begun {
-            self.check_inputs_outside()?;
-            return Ok(Found::Abandoned { aside: place_aside(&build)? });
-        }
-        let was_amended =
-            |edition: &&BuildDir| build.manifest.amendments.iter().any(|it| it.base == edition.digest);
-        if build.editions()?.iter().filter(was_amended).any(|edition| inputs.are_in(edition, edition)) {
+        let existing = load_existing(connected, Arc::new(RealDisk), &self.build).await?;
+        let existing = existing.map(|build| announce(&self.build, build));
+        let inputs = NamedInputs { files: &self.inputs, scheme };
+        let found = judge_existing(connected, &self.build, existing, &inputs).await;
+        let found = found.map_err(|error| self.with_advice(error))?;
+        if let Found::Built { build, are_inputs_outdated: true, .. } = &found {
             eprintln!(
                 "hongbao: warning: these inputs were amended since; the event runs {}",
                 build.path.display()
             );
-            return Ok(Found::Built { build: Box::new(build), has_begun });
         }
-        Err(OpError::new(ErrorKind::Conflict, self.other_inputs()))
+        Ok(found)
     }
 
-    /// Refuses inputs that would move away with the build directory.
-    fn check_inputs_outside(&self) -> Result<()> {
-        let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        for input in [self.inputs.budget.clone(), self.inputs.script()] {
-            if resolved(&input).starts_with(resolved(&self.build)) {
-                let message =
-                    format!("{} lies in the build directory: edit a copy outside it", input.display());
-                return Err(OpError::new(ErrorKind::Invalid, message));
-            }
+    /// Adds how to go on, if the error says that the directory was launched from other inputs.
+    fn with_advice(&self, error: OpError) -> OpError {
+        if error.find_cause() != Some(&Refusal::Launched) {
+            return error;
         }
-        Ok(())
-    }
-
-    /// Says how to go on if the directory was launched from other inputs.
-    fn other_inputs(&self) -> String {
         let dir = quoted(&self.build);
         let budget = quoted(&self.inputs.budget);
         let script = self
@@ -263,9 +224,7 @@ impl LaunchArgs {
             .map(|script| format!(" --script {}", quoted(script)))
             .unwrap_or_default();
         let mut lines = vec![
-            format!(
-                "{dir} was launched from other inputs: for a new event, name a new directory with --build"
-            ),
+            error.message.clone(),
             format!(
                 "To change its event, run `hongbao event amend --budget {budget}{script} --build {dir}`."
             ),
@@ -273,7 +232,7 @@ impl LaunchArgs {
         lines.extend(
             self.follow.then(|| format!("To pay its winners as it is, run `{}`.", self.follow_command())),
         );
-        lines.join("\n")
+        OpError { message: lines.join("\n"), ..error }
     }
 
     /// Returns the single command that pays as `--follow` does.
@@ -286,15 +245,10 @@ impl LaunchArgs {
     async fn check_new(&self, connected: &Connected, plan: &Plan) -> Result<()> {
         let report = connected.event().await?;
         check_vacant(&report)?;
-        let over = plan.script.slots.iter().filter(|slot| slot.end_ms <= report.now_ms);
-        let over: Vec<&str> = over.map(|slot| slot.id.as_str()).collect();
-        let is_planned = matches!(self.times.timing(), Timing::AsPlanned);
-        if is_planned && !over.is_empty() && !self.accept.contains(&Accept::PastSlots) {
-            let message = format!(
-                "these slots are already over: {}; correct the timetable, or rehearse with --start-in 60",
-                over.join(", ")
-            );
-            return Err(OpError::new(ErrorKind::Refused, message));
+        if matches!(self.times.timing(), Timing::AsPlanned) {
+            let slots: Vec<_> =
+                plan.script.slots.iter().map(|slot| (slot.id.as_str(), slot.end_ms)).collect();
+            check_timetable(&slots, report.now_ms, &self.accept)?;
         }
         check_id_is_new(connected, &plan.script.event.id).await
     }
