@@ -14,7 +14,8 @@
 //!   adjust    the switch of the plan is newer than the deposit's  the deposit, and the posting of the difference
 //!   refund    the event has ended; nothing is pending             all that is left; later openings earn nothing
 //! ```
-//! `books/payouts.rs` has the commands about purses, and `books/erase.rs` the one for deleted events.
+//! `books/payouts.rs` has the commands about purses, and `books/erase.rs` the one for deleted events. A command
+//! that fails a check gets a [`Refusal`].
 //!
 //! Nothing else writes these tables, so no client can create money, move it twice, or undo a credit.
 //!
@@ -29,9 +30,9 @@ mod erase;
 mod excerpt;
 mod payouts;
 pub mod purse;
+mod refusal;
 
 use std::collections::BTreeSet;
-use std::error::Error;
 
 use bytes::Bytes;
 use kvsvr::procedure::{Decision, Procedure, State, Witness};
@@ -49,6 +50,7 @@ pub use command::{KINDS, credits, preloads, refunds};
 pub(crate) use erase::TABLES_OF_A_BUILD;
 pub use erase::{DELETED_PREFIX, erase_command};
 pub use excerpt::KeyExcerpts;
+pub use refusal::Refusal;
 
 use self::purse::command::PurseCommand;
 use self::purse::id::{DUE, HOLDS, PURSES, SUMS};
@@ -71,10 +73,10 @@ pub const BOOKS: Procedure = Procedure {
         HOLDS,
         erase::ERASED,
     ],
-    decide,
+    decide: |state, command| decide(state, command).map_err(|refusal| refusal.answer().into()),
 };
 
-type Verdict<T = Decision> = Result<T, Box<dyn Error>>;
+type Verdict<T = Decision> = Result<T, Refusal>;
 
 /// The fields of the event record that a refund depends on. Do not add any: later versions replay old logs.
 #[derive(Deserialize)]
@@ -99,9 +101,9 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
     if erase::is_meant(command) {
         return erase::decide(state, command);
     }
-    let command = Command::decode(command).ok_or("the books cannot decode this command")?;
+    let command = Command::decode(command).ok_or(Refusal::Undecodable)?;
     if command.partition().is_some_and(|partition| !state.holds(&partition)) {
-        return Err("another data group keeps this part of the books".into());
+        return Err(Refusal::OtherGroup);
     }
     match command {
         Command::Settle(opening, reason) => settle(state, &opening, reason),
@@ -114,12 +116,14 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
         Command::Reinstate(opening) => reinstate(state, &opening),
         Command::Preload(packet, amount) => {
             erase::check_kept(state, packet.build_tag)?;
-            enter(state, keyspace::instant(packet).key, amount, || format!("packet {packet} is preloaded"))
+            enter(state, keyspace::instant(packet).key, amount)
+                .ok_or(Refusal::PreloadDiffers { packet, amount })
         }
         Command::Fund(tag, batch, amount) => {
             erase::check_kept(state, tag)?;
             let record = keyspace::fund(tag, batch).key;
-            let mut entered = enter(state, record, amount, || format!("batch {batch} was funded"))?;
+            let mut entered =
+                enter(state, record, amount).ok_or(Refusal::DepositDiffers { batch, amount })?;
             if !entered.writes.is_empty() {
                 entered.balances = post(state, &Transfer::fund(tag, batch, amount)?)?;
             }
@@ -143,7 +147,7 @@ fn key_list(state: &dyn State, tag: BuildTag) -> Verdict<&KeyList> {
     };
     match state.witness().and_then(|witness| witness.decoded(read)) {
         Some(Some((build, keys))) if build.tag() == tag => Ok(keys),
-        _ => Err("the build's key list is missing or unreadable; check `hongbao key list`".into()),
+        _ => Err(Refusal::NoKeyList),
     }
 }
 
@@ -171,9 +175,7 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
     // Reconcile does not count these reasons as forgeries, so they must be true. An honest settler with a
     // stale key list tries again.
     if let (Some(reason), None) = (reason, refusal) {
-        return Err(
-            format!("packet {packet} cannot be rejected as {}: its key is valid", reason.code()).into()
-        );
+        return Err(Refusal::KeyIsValid { packet, reason });
     }
     let settled = match refusal.or(is_refunded(state, packet)?.then_some(Reason::Closed)) {
         Some(reason) => RowState::Rejected(reason),
@@ -206,23 +208,19 @@ fn is_refunded(state: &dyn State, packet: PacketId) -> Result<bool, StoredError>
 /// packet first could keep its owner from being paid.
 fn reinstate(state: &dyn State, opening: &Opening) -> Verdict {
     let Opening { packet, user, proof, .. } = *opening;
-    let former = row(state, packet)?.ok_or_else(|| format!("packet {packet} has no row"))?;
+    let former = row(state, packet)?.ok_or(Refusal::NoRow { packet })?;
     if former.is_of(opening) {
         return Ok(Decision::default());
     }
     let RowState::Rejected(reason) = former.state else {
-        return Err(
-            format!("packet {packet} is {}, and only a rejected row can be replaced", former.state).into()
-        );
+        return Err(Refusal::RowNotRejected { packet, state: former.state });
     };
     let forestalled = Rejection { reason: Reason::Duplicate, opening: *opening }.encode();
     if state.get(&keyspace::rejected(packet, user, &proof).key) != Some(forestalled) {
-        return Err(format!("this open of packet {packet} was not settled as a duplicate").into());
+        return Err(Refusal::NotADuplicate { packet });
     }
     if is_refunded(state, packet)? {
-        return Err(
-            format!("packet {packet} was already refunded to its sponsor; pay user {user} by hand").into()
-        );
+        return Err(Refusal::PacketRefunded { packet, user });
     }
     let row = Row::of(opening, RowState::Pending);
     let evidence = Rejection { reason, opening: former.opening() };
@@ -254,17 +252,17 @@ fn keep(state: &dyn State, key: Bytes, evidence: Bytes, answer: &[u8]) -> Decisi
 /// Ends a pending row: credits it, or rejects it for a reason.
 fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
     let packet = meant.packet;
-    let row = row(state, packet)?.ok_or_else(|| format!("packet {packet} has no row"))?;
+    let row = row(state, packet)?.ok_or(Refusal::NoRow { packet })?;
     // A command may arrive again after its row has made way for the owner's.
     if !row.is_of(&meant.opening()) {
-        return Err(format!("the row of packet {packet} was replaced meanwhile; repeat the command").into());
+        return Err(Refusal::RowReplaced { packet });
     }
     let last = reason.map_or(RowState::Credited, RowState::Rejected);
     if row.state == last {
         return Ok(Decision::default());
     }
     if row.state != RowState::Pending {
-        return Err(format!("packet {packet} is already {}, and cannot become {last}", row.state).into());
+        return Err(Refusal::RowFinished { packet, state: row.state, asked: last });
     }
     let transfer = if reason.is_none() { Transfer::credit } else { Transfer::release };
     let balances = post(state, &transfer(packet, row.amount)?)?;
@@ -272,16 +270,13 @@ fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
     Ok(Decision { writes, balances, ..Decision::default() })
 }
 
-/// Stores an amount that never changes. `what` begins the error for a conflicting amount.
-fn enter(state: &dyn State, key: Bytes, amount: Fen, what: impl FnOnce() -> String) -> Verdict {
+/// Stores an amount that never changes. Returns `None` if another amount is stored.
+fn enter(state: &dyn State, key: Bytes, amount: Fen) -> Option<Decision> {
     let value = keyspace::fen_value(amount.get());
     match state.get_uncached(&key) {
-        None => Ok(Decision::new(vec![(key, value)], Bytes::new())),
-        Some(found) if found == value => Ok(Decision::default()),
-        Some(_) => {
-            let cure = "check that this is the build that was activated";
-            Err(format!("{} with another amount than {amount} yuan; {cure}", what()).into())
-        }
+        None => Some(Decision::new(vec![(key, value)], Bytes::new())),
+        Some(found) if found == value => Some(Decision::default()),
+        Some(_) => None,
     }
 }
 
@@ -297,7 +292,7 @@ fn adjust(state: &dyn State, tag: BuildTag, batch: BatchId, deposit: Deposit) ->
     let mut adjusted = Decision::new(vec![(key, keyspace::deposit_value(deposit))], Bytes::new());
     if deposit.fen != stored.fen {
         if balance(state, Account { tag, batch, kind: AccountKind::Refunded })?.is_some() {
-            return Err(format!("batch {batch} is refunded, so its deposit cannot change").into());
+            return Err(Refusal::BatchRefunded { batch });
         }
         let transfer = if stored.fen < deposit.fen { Transfer::fund } else { Transfer::unfund };
         adjusted.balances = post(state, &transfer(tag, batch, Fen::new(deposit.fen.abs_diff(stored.fen)))?)?;
@@ -309,19 +304,18 @@ fn adjust(state: &dyn State, tag: BuildTag, batch: BatchId, deposit: Deposit) ->
 fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
     // No log of an earlier version has a past event as its witness.
     let is_event = |key: &Bytes| key == EVENT_KEY || key.starts_with(PAST_PREFIX.as_bytes());
-    let event = state.witness().filter(|witness| is_event(&witness.key)).ok_or("no event is active")?;
-    let EventPart { build, state: event } = serde_json::from_slice(&event.value)?;
+    let event = state.witness().filter(|witness| is_event(&witness.key)).ok_or(Refusal::NoEvent)?;
+    let unreadable = |error: serde_json::Error| Refusal::UnreadableEvent { cause: error.to_string() };
+    let EventPart { build, state: event } = serde_json::from_slice(&event.value).map_err(unreadable)?;
     if build.tag() != tag {
-        return Err(format!("the active event runs build {build}; name that build instead").into());
+        return Err(Refusal::OtherBuild { active: build });
     }
     if event != EventState::Ended {
-        let why = "a user may still be promised this money";
-        return Err(format!("the event is {}, not ended: {why}", event.name()).into());
+        return Err(Refusal::EventNotEnded { state: event });
     }
     let of = |kind| Account { tag, batch, kind };
-    if let Some(held) = balance(state, of(AccountKind::Held))?.filter(|held| *held != 0) {
-        let cure = "run `hongbao reconcile run --credit` first";
-        return Err(format!("{held} fen of batch {batch} are pending; {cure}").into());
+    if let Some(fen) = balance(state, of(AccountKind::Held))?.filter(|fen| *fen != 0) {
+        return Err(Refusal::MoneyPending { batch, fen });
     }
     let left = match balance(state, of(AccountKind::Refunded))? {
         None => balance(state, of(AccountKind::Escrow))?.unwrap_or(0),

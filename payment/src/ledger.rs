@@ -34,7 +34,7 @@ pub(crate) struct Transfer {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LedgerError {
+pub enum LedgerError {
     #[error("a transfer of batch {0} moves no money")]
     Zero(BatchId),
     #[error("a transfer of batch {batch} moves {amount_fen} fen, more than an account can hold")]

@@ -256,6 +256,11 @@ pub fn lives(calls: u64, most: usize) -> impl Strategy<Value = Vec<Vec<(u64, Fau
     prop::collection::vec(prop::collection::vec((0..calls, fault), 0..3), 0..most)
 }
 
+/// Returns the error that the sender of a refused command gets.
+pub fn refused_as(refusal: &crate::books::Refusal) -> kvsvr::api::KvError {
+    kvsvr::api::KvError::Refused(refusal.answer())
+}
+
 /// Runs a property's case; time passes as soon as all wait.
 pub fn block_on(case: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();

@@ -272,7 +272,7 @@ async fn the_books_keep_purses_that_owe_money() {
     let purses = scene.kv.all(crate::payout::id::PURSES);
     delete(&scene, scene.test.build).await;
     let refusal = erase(&scene, scene.test.build, 0..3).await.expect_err("users wait for their money");
-    assert!(refusal.to_string().contains("still owe money"), "{refusal}");
+    assert!(refusal.to_string().contains(&crate::books::Refusal::PursesOwe.answer()), "{refusal}");
     assert_eq!(scene.kv.all(crate::payout::id::PURSES), purses);
 }
 

@@ -8,14 +8,13 @@
 //! Invariants: a group erases nothing while its purses owe money. An erased build is never funded, preloaded
 //! or released again.
 
-use std::error::Error;
-
 use bytes::Bytes;
 use kvsvr::procedure::{Decision, State};
 use ticket::id::BuildId;
 
 use crate::books::purse::id::{DUE, HOLDS, PURSES, SUMS, sums_key};
 use crate::books::purse::sums::GroupSums;
+use crate::books::refusal::Refusal;
 use crate::keyspace::{self, ACCOUNT, BuildTag, FUND, INSTANT, REJECTED, ROW};
 
 /// Prefix of the records that say that an event is deleted. Only such a record lets the books erase a build.
@@ -38,18 +37,18 @@ pub(super) fn is_meant(command: &[u8]) -> bool {
     command.first() == Some(&ERASE)
 }
 
-pub(super) fn decide(state: &dyn State, command: &[u8]) -> Result<Decision, Box<dyn Error>> {
-    let tag: BuildTag = command[1..].try_into().map_err(|_| "the books cannot decode this command")?;
+pub(super) fn decide(state: &dyn State, command: &[u8]) -> Result<Decision, Refusal> {
+    let tag: BuildTag = command[1..].try_into().map_err(|_| Refusal::Undecodable)?;
     if deleted_build(state).is_none_or(|build| build.tag() != tag) {
-        return Err("treasurers have not deleted this build: use `hongbao event delete`".into());
+        return Err(Refusal::NotDeleted);
     }
     if is_erased(state, tag) {
         return Ok(Decision::default());
     }
     if let Some(stored) = state.get(&sums_key(tag)) {
-        let sums = GroupSums::decode(&stored).ok_or("the sums of payouts cannot be read")?.sums;
+        let sums = GroupSums::decode(&stored).ok_or(Refusal::UnreadableSums)?.sums;
         if !sums.owed.is_zero() || !sums.sending.is_zero() {
-            return Err("the build's purses still owe money: see `hongbao payout status`".into());
+            return Err(Refusal::PursesOwe);
         }
     }
     let emptied = TABLES_OF_A_BUILD.map(|table| keyspace::of_build(table, tag).into()).into();
@@ -67,9 +66,9 @@ fn is_erased(state: &dyn State, tag: BuildTag) -> bool {
 }
 
 /// Refuses a command that would begin the books of an erased build anew.
-pub(super) fn check_kept(state: &dyn State, tag: BuildTag) -> Result<(), Box<dyn Error>> {
+pub(super) fn check_kept(state: &dyn State, tag: BuildTag) -> Result<(), Refusal> {
     if is_erased(state, tag) {
-        return Err("the event of this build was deleted: build the plan again".into());
+        return Err(Refusal::BuildErased);
     }
     Ok(())
 }

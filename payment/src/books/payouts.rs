@@ -19,8 +19,6 @@
 //!
 //! Not here: signatures, because payers check them and would not trust a voter's word.
 
-use std::error::Error;
-
 use bytes::Bytes;
 use kvsvr::procedure::{Decision, State};
 use ticket::money::Fen;
@@ -32,8 +30,9 @@ use crate::books::purse::hold::Review;
 use crate::books::purse::id::{OrderId, PurseId, due_key, sums_key};
 use crate::books::purse::sums::GroupSums;
 use crate::books::purse::{Note, NoteKind, ORDERS_MAX, Order, OrderState, Purse, Release};
+use crate::books::refusal::Refusal;
 
-type Verdict<T> = Result<T, Box<dyn Error>>;
+type Verdict<T> = Result<T, Refusal>;
 
 /// The effect of a command on its purse.
 enum Change {
@@ -44,18 +43,17 @@ enum Change {
 }
 
 pub(super) fn decide(state: &dyn State, command: &[u8]) -> Verdict<Decision> {
-    let command = PurseCommand::decode(command).ok_or("the books cannot decode this command")?;
+    let command = PurseCommand::decode(command).ok_or(Refusal::Undecodable)?;
     let id = command.purse();
     if !state.holds(&id.to_bytes()) {
-        return Err("another data group keeps this part of the books".into());
+        return Err(Refusal::OtherGroup);
     }
-    let stored =
-        state.get(&id.key().key).map(|bytes| Purse::decode(&bytes).ok_or("the purse cannot be read"));
+    let stored = state.get(&id.key().key).map(|bytes| Purse::decode(&bytes).ok_or(Refusal::UnreadablePurse));
     let Some(before) = stored.transpose()? else {
         return match command {
             PurseCommand::Release(release) => first_release(state, id, release),
             PurseCommand::Review { review: new, .. } => review(state, id, None, &new),
-            _ => Err("nothing was released to this user".into()),
+            _ => Err(Refusal::NoPurse),
         };
     };
     let answers_with_purse = matches!(command, PurseCommand::Order { .. });
@@ -83,7 +81,7 @@ pub(super) fn decide(state: &dyn State, command: &[u8]) -> Verdict<Decision> {
 
 fn stored_review(state: &dyn State, id: PurseId) -> Verdict<Option<Review>> {
     let stored = state.get(&id.hold_key().key);
-    Ok(stored.map(|bytes| Review::decode(&bytes).ok_or("the user's hold cannot be read")).transpose()?)
+    stored.map(|bytes| Review::decode(&bytes).ok_or(Refusal::UnreadableHold)).transpose()
 }
 
 fn first_release(state: &dyn State, id: PurseId, release: Release) -> Verdict<Decision> {
@@ -114,14 +112,13 @@ fn review(state: &dyn State, id: PurseId, before: Option<&Purse>, new: &Review) 
 fn release(purse: &mut Purse, newer: Release) -> Verdict<Change> {
     let known = &purse.release;
     if known.build != newer.build || known.login != newer.login {
-        return Err(format!("the purse of user {} is taken by user {}", newer.login, known.login).into());
+        return Err(Refusal::PurseTaken { user: newer.login.into(), owner: known.login.into() });
     }
     if known.credits.starts_with(&newer.credits) {
         return Ok(Change::None);
     }
     if !newer.credits.starts_with(&known.credits) {
-        let user = newer.login;
-        return Err(format!("another command changed the purse of user {user} meanwhile; repeat it").into());
+        return Err(Refusal::PurseChanged { user: newer.login.into() });
     }
     purse.release = newer;
     Ok(Change::Due)
@@ -132,19 +129,17 @@ fn order(purse: &mut Purse, id: OrderId, new: Order) -> Verdict<Change> {
         return Ok(Change::None);
     }
     if purse.hold.is_some() {
-        return Err(format!("order {id} cannot be made while its user is held").into());
+        return Err(Refusal::UserHeld { order: id });
     }
     if let Some((open, _)) = purse.open_order() {
-        return Err(format!("order {id} cannot be made while order {open} is open").into());
+        return Err(Refusal::OtherOrderOpen { order: id, open });
     }
     if purse.next_number() < id.number || ORDERS_MAX <= purse.orders.len() {
-        return Err(
-            format!("order {id} does not follow the {} orders of its purse", purse.orders.len()).into()
-        );
+        return Err(Refusal::OrderOutOfTurn { order: id, orders: purse.orders.len() });
     }
     let owed = purse.sums().owed;
     if new.amount.is_zero() || owed < new.amount {
-        return Err(format!("order {id} is for {} yuan, but {owed} yuan are owed", new.amount).into());
+        return Err(Refusal::AmountNotOwed { order: id, amount: new.amount, owed });
     }
     purse.orders.push(new);
     purse.is_requested = false;
@@ -155,8 +150,7 @@ fn order(purse: &mut Purse, id: OrderId, new: Order) -> Verdict<Change> {
 /// Books a final answer. The back end's amount counts, because after a restore it may hold the id with the
 /// amount of an order that the books have forgotten.
 fn conclude(purse: &mut Purse, id: OrderId, conclusion: Conclusion, at: UnixMs) -> Verdict<Change> {
-    let order =
-        purse.orders.get_mut(usize::from(id.number)).ok_or_else(|| format!("there is no order {id}"))?;
+    let order = purse.orders.get_mut(usize::from(id.number)).ok_or(Refusal::NoOrder { order: id })?;
     let (state, amount, note) = match conclusion {
         Conclusion::Paid(amount) => (OrderState::Paid, amount, None),
         Conclusion::Refused(text) => {
@@ -167,27 +161,27 @@ fn conclude(purse: &mut Purse, id: OrderId, conclusion: Conclusion, at: UnixMs) 
         return Ok(Change::None);
     }
     if order.state != OrderState::Open {
-        return Err(format!("order {id} is already concluded with another result").into());
+        return Err(Refusal::OrderConcluded { order: id });
     }
     *order = Order { amount, state, concluded_ms: Some(at), ..*order };
     purse.note = note;
     if amount.is_zero() || purse.checked_sums().is_none() {
-        return Err(format!("order {id} was paid with {amount} yuan, which its user is not owed").into());
+        return Err(Refusal::PaymentNotOwed { order: id, amount });
     }
     Ok(Change::Updated)
 }
 
 fn reduce(purse: &mut Purse, id: OrderId, amount: Fen) -> Verdict<Change> {
     let open = purse.open_order().filter(|(open, order)| *open == id && !order.by_file);
-    let (_, order) = open.ok_or_else(|| format!("order {id} is not a payer's open order"))?;
+    let (_, order) = open.ok_or(Refusal::OrderNotWithPayer { order: id })?;
     if amount >= order.amount {
         return Ok(Change::None);
     }
     if amount.is_zero() {
-        return Err(format!("order {id} cannot be for nothing").into());
+        return Err(Refusal::ReducedToZero { order: id });
     }
     if !matches!(purse.note_kind(), Some(NoteKind::Blocked | NoteKind::Failing)) {
-        return Err(format!("the back end has not rejected order {id}").into());
+        return Err(Refusal::OrderNotRejected { order: id });
     }
     purse.orders[usize::from(id.number)].amount = amount;
     purse.note = None;
@@ -201,23 +195,22 @@ fn correct(
     conclusion: Conclusion,
     at: UnixMs,
 ) -> Verdict<Change> {
-    let order =
-        purse.orders.get_mut(usize::from(id.number)).ok_or_else(|| format!("there is no order {id}"))?;
+    let order = purse.orders.get_mut(usize::from(id.number)).ok_or(Refusal::NoOrder { order: id })?;
     let (state, note) = match conclusion {
         Conclusion::Paid(amount) if amount == order.amount => (OrderState::Paid, None),
-        Conclusion::Paid(amount) => return Err(format!("order {id} is not for {amount} yuan").into()),
+        Conclusion::Paid(amount) => return Err(Refusal::OrderAmountDiffers { order: id, amount }),
         Conclusion::Refused(text) => (OrderState::Refused, Some(Note { kind: NoteKind::Refused, text })),
     };
     if order.state == state {
         return Ok(Change::None);
     }
     if order.concluded_ms != Some(concluded_ms) || at <= concluded_ms {
-        return Err(format!("another command changed order {id} meanwhile; repeat it").into());
+        return Err(Refusal::OrderChanged { order: id });
     }
     order.state = state;
     order.concluded_ms = Some(at);
     if purse.checked_sums().is_none() {
-        return Err(format!("the money of order {id} is in a later order, or has lapsed").into());
+        return Err(Refusal::MoneyMovedOn { order: id });
     }
     purse.corrected.insert(id.number);
     if purse.open_order().is_none() && purse.note_kind() != Some(NoteKind::Stopped) {
@@ -232,7 +225,7 @@ fn recover(purse: &mut Purse, image: &Purse) -> Verdict<Change> {
         return Ok(Change::None);
     }
     if joined.checked_sums().is_none() {
-        return Err(format!("the recovered orders of user {} exceed the credits", purse.release.login).into());
+        return Err(Refusal::RecoveryExceedsCredits { user: purse.release.login.into() });
     }
     // A note about an open order stays true while that order does.
     let is_same_order = joined.orders == purse.orders;
@@ -285,11 +278,10 @@ fn lapse(purse: &mut Purse, total: Fen) -> Verdict<Change> {
         return Ok(Change::None);
     }
     if let Some((open, _)) = purse.open_order() {
-        return Err(format!("order {open} is open, so its purse cannot lapse").into());
+        return Err(Refusal::LapseWhileOpen { open });
     }
     if purse.lapsed.checked_add(purse.sums().owed) != Some(total) {
-        let user = purse.release.login;
-        return Err(format!("another command changed the purse of user {user} meanwhile; repeat it").into());
+        return Err(Refusal::PurseChanged { user: purse.release.login.into() });
     }
     purse.lapsed = total;
     purse.is_requested = false;
@@ -309,18 +301,15 @@ fn store(
         return Ok(decision);
     }
     let group = state.get(&sums_key(id.tag));
-    let group = group.map(|bytes| GroupSums::decode(&bytes).ok_or("the sums of payouts cannot be read"));
+    let group = group.map(|bytes| GroupSums::decode(&bytes).ok_or(Refusal::UnreadableSums));
     let mut group = group.transpose()?.unwrap_or_default();
-    let own = purse.checked_sums().ok_or("the orders of this purse would exceed its credits")?;
+    let own = purse.checked_sums().ok_or(Refusal::CreditsExceeded)?;
     let others = group.sums.checked_sub(before.map(Purse::sums).unwrap_or_default());
-    group.sums =
-        others.and_then(|others| others.checked_add(own)).ok_or("the sums of payouts are damaged")?;
+    group.sums = others.and_then(|others| others.checked_add(own)).ok_or(Refusal::DamagedSums)?;
     let others = group.held.checked_sub(before.map(Purse::held).unwrap_or_default());
-    group.held = others
-        .and_then(|others| others.checked_add(purse.held()))
-        .ok_or("the sums of payouts are damaged")?;
+    group.held = others.and_then(|others| others.checked_add(purse.held())).ok_or(Refusal::DamagedSums)?;
     if !group.sums.is_balanced() {
-        return Err("the sums of payouts are damaged".into());
+        return Err(Refusal::DamagedSums);
     }
 
     let has_work = !own.owed.is_zero() || !own.sending.is_zero();
@@ -331,7 +320,7 @@ fn store(
     if moves_to_end {
         purse.place = Some(group.next_place);
         decision.writes.push((due_key(id.tag, group.next_place), id.to_bytes()));
-        group.next_place = group.next_place.checked_add(1).ok_or("the sums of payouts are damaged")?;
+        group.next_place = group.next_place.checked_add(1).ok_or(Refusal::DamagedSums)?;
     }
     decision.writes.push((id.key().key, purse.encode()));
     decision.writes.push((sums_key(id.tag), group.encode()));

@@ -11,8 +11,9 @@ use proptest::sample::Index;
 
 use super::*;
 use crate::bulk;
+use crate::ledger::LedgerError;
 use crate::testing::build::TestBuild;
-use crate::testing::{Scene, block_on, check_ledger};
+use crate::testing::{Scene, block_on, check_ledger, refused_as};
 
 #[tokio::test(start_paused = true)]
 async fn without_a_command_nothing_writes_a_table_of_the_books() {
@@ -38,23 +39,30 @@ async fn commands_that_break_a_rule_are_refused_and_change_nothing() {
     let credited = openings[0].packet;
     let pending = openings[1].packet;
     let before = scene.kv.all(b"");
-    let check = async |command: Command, words: &str| {
-        let error = bulk::execute(&scene.kv, &[command], Some(EVENT_KEY)).await.expect_err(words);
-        assert!(matches!(&error, KvError::Refused(reason) if reason.contains(words)), "{error}");
-        assert_eq!(scene.kv.all(b""), before, "{words}");
+    let check = async |command: Command, refusal: Refusal| {
+        let outcome = bulk::execute(&scene.kv, &[command], Some(EVENT_KEY)).await;
+        assert_eq!(outcome, Err(refused_as(&refusal)));
+        assert_eq!(scene.kv.all(b""), before, "{refusal}");
     };
     let tag = credited.build_tag;
     let more = Fen::new(7);
     check(
         Command::Finish(Row::of(&openings[0], RowState::Pending), Some(Reason::Refused)),
-        "cannot become rejected (refused)",
+        Refusal::RowFinished {
+            packet: credited,
+            state: RowState::Credited,
+            asked: RowState::Rejected(Reason::Refused),
+        },
     )
     .await;
-    check(Command::Finish(Row::of(&scene.test.packets[9], RowState::Pending), None), "has no row").await;
-    check(Command::Preload(credited, more), "preloaded with another amount").await;
-    check(Command::Fund(tag, pending.batch, more), "funded with another amount").await;
-    check(Command::Fund(tag, BatchId(9), Fen::ZERO), "moves no money").await;
-    check(Command::Refund(tag, pending.batch), "no event is active").await;
+    let unopened = Row::of(&scene.test.packets[9], RowState::Pending);
+    let packet = unopened.packet;
+    check(Command::Finish(unopened, None), Refusal::NoRow { packet }).await;
+    check(Command::Preload(credited, more), Refusal::PreloadDiffers { packet: credited, amount: more }).await;
+    let batch = pending.batch;
+    check(Command::Fund(tag, batch, more), Refusal::DepositDiffers { batch, amount: more }).await;
+    check(Command::Fund(tag, BatchId(9), Fen::ZERO), LedgerError::Zero(BatchId(9)).into()).await;
+    check(Command::Refund(tag, batch), Refusal::NoEvent).await;
 
     let misled = |command: Command| command.calls(3).next().map(|(home, bytes)| ((home + 1) % 3, bytes));
     let mut calls: Vec<(u32, Bytes)> =
@@ -73,14 +81,16 @@ async fn nothing_is_refunded_before_the_event_has_ended_nor_while_a_packet_is_pe
     let (scene, openings) = Scene::settled(&[(1, 1)]).await;
     let packet = openings[0].packet;
     let refund = [Command::Refund(packet.build_tag, packet.batch)];
-    for (state, words) in [(EventState::Closed, "closed, not ended"), (EventState::Ended, "are pending")] {
+    let fen = i64::try_from(openings[0].amount.get()).expect("a packet's amount");
+    for (state, refusal) in [
+        (EventState::Closed, Refusal::EventNotEnded { state: EventState::Closed }),
+        (EventState::Ended, Refusal::MoneyPending { batch: packet.batch, fen }),
+    ] {
         scene.set_event(&scene.test.event(state)).await;
-        let error = bulk::execute(&scene.kv, &refund, Some(EVENT_KEY)).await.expect_err(words);
-        assert!(error.to_string().contains(words), "{error}");
+        assert_eq!(bulk::execute(&scene.kv, &refund, Some(EVENT_KEY)).await, Err(refused_as(&refusal)));
     }
-    // Who does not name the record does not get round it.
-    let error = bulk::execute(&scene.kv, &refund, None).await.expect_err("no witness");
-    assert!(error.to_string().contains("no event"), "{error}");
+    // A caller who does not name the record does not get round it.
+    assert_eq!(bulk::execute(&scene.kv, &refund, None).await, Err(refused_as(&Refusal::NoEvent)));
     scene.credit_all().await;
     for _ in 0..2 {
         bulk::execute(&scene.kv, &refund, Some(EVENT_KEY)).await.expect("it is over");
@@ -99,7 +109,7 @@ async fn a_revoked_key_pays_nothing_whatever_list_a_settler_knows_or_names() {
     scene.set_keys(&keys).await;
     for witness in [None, Some(of_another.as_str())] {
         let error = bulk::execute(&scene.kv, &[Command::Settle(opening, None)], witness).await;
-        assert!(error.expect_err("not its list").to_string().contains("key list"));
+        assert_eq!(error, Err(refused_as(&Refusal::NoKeyList)));
     }
     // Settlers of the scene believe that all keys may be used.
     scene.enqueue(&[opening]).await;

@@ -53,7 +53,8 @@ async fn a_past_event_is_not_refunded_before_its_end_nor_while_its_own_openings_
         refund(&scene.kv, &scene.queue, &scene.test.manifest).await.expect_err("too early").to_string()
     };
     replace(&scene, EventState::Closed).await;
-    assert!(refusal().await.contains("closed, not ended"));
+    let not_ended = crate::books::Refusal::EventNotEnded { state: EventState::Closed };
+    assert!(refusal().await.contains(&not_ended.answer()));
     replace(&scene, EventState::Ended).await;
     enqueue_for_next(&scene).await;
     scene.enqueue(&[scene.test.opening(1, 2)]).await;

@@ -115,7 +115,7 @@ async fn the_guards_refuse_and_change_nothing() {
     other.build = BuildId([1; 16]);
     scene.set_event(&other).await;
     let error = refund(&scene.kv, &scene.queue, &scene.test.manifest).await.expect_err("another build");
-    assert!(error.to_string().contains("runs build 0101"), "{error}");
+    assert_eq!(error, RefundError::Guard(crate::books::Refusal::OtherBuild { active: other.build }.answer()));
 }
 
 #[tokio::test(start_paused = true)]

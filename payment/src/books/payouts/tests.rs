@@ -8,8 +8,8 @@ use super::*;
 use crate::books::purse::id::DUE;
 use crate::books::purse::sums::Sums;
 use crate::payout::store::Purses;
-use crate::payout::testing::{BUILD, START, Till, order_id, release};
-use crate::testing::block_on;
+use crate::payout::testing::{BUILD, START, Till, login, order_id, release};
+use crate::testing::{block_on, refused_as};
 
 const USER: u64 = 7;
 
@@ -47,10 +47,13 @@ async fn money(till: &Till) -> [u64; 4] {
     [owed, sending, paid, lapsed].map(Fen::get)
 }
 
-async fn check_refused(till: &Till, command: PurseCommand, words: &str) {
+fn purse_changed() -> Refusal {
+    Refusal::PurseChanged { user: login(USER).into() }
+}
+
+async fn check_refused(till: &Till, command: PurseCommand, refusal: Refusal) {
     let before = till.purse(USER).await;
-    let error = till.execute(command).await.expect_err(words);
-    assert!(error.to_string().contains(words), "{error}");
+    assert_eq!(till.execute(command).await, Err(refused_as(&refusal)));
     assert_eq!(till.purse(USER).await, before);
 }
 
@@ -80,26 +83,31 @@ async fn the_second_payer_is_told_the_first_payers_order() {
 #[tokio::test]
 async fn an_order_needs_the_next_number_owed_money_and_no_open_order() {
     let till = after(&[]).await;
-    check_refused(&till, order(USER, 1, 10), "does not follow").await;
-    check_refused(&till, order(USER, 0, 101), "1.00 yuan are owed").await;
-    check_refused(&till, order(USER, 0, 0), "are owed").await;
-    check_refused(&till, order(8, 0, 1), "nothing was released").await;
+    let first = order_id(USER, 0);
+    let second = order_id(USER, 1);
+    check_refused(&till, order(USER, 1, 10), Refusal::OrderOutOfTurn { order: second, orders: 0 }).await;
+    for fen in [101, 0] {
+        let refusal = Refusal::AmountNotOwed { order: first, amount: Fen::new(fen), owed: Fen::new(100) };
+        check_refused(&till, order(USER, 0, fen), refusal).await;
+    }
+    check_refused(&till, order(8, 0, 1), Refusal::NoPurse).await;
     till.execute(order(USER, 0, 10)).await.expect("accepted");
-    check_refused(&till, order(USER, 1, 10), "is open").await;
+    check_refused(&till, order(USER, 1, 10), Refusal::OtherOrderOpen { order: second, open: first }).await;
 }
 
 #[tokio::test]
 async fn a_conclusion_is_final() {
     let till = after(&[order(USER, 0, 10), paid(USER, 0, 10), order(USER, 1, 10), refused(USER, 1)]).await;
-    for command in [refused(USER, 0), paid(USER, 0, 11), paid(USER, 1, 10)] {
-        check_refused(&till, command, "already concluded").await;
+    for (number, command) in [(0, refused(USER, 0)), (0, paid(USER, 0, 11)), (1, paid(USER, 1, 10))] {
+        check_refused(&till, command, Refusal::OrderConcluded { order: order_id(USER, number) }).await;
     }
 }
 
 #[tokio::test]
 async fn the_back_ends_amount_counts_unless_it_exceeds_the_credits() {
     let till = after(&[order(USER, 0, 60)]).await;
-    check_refused(&till, paid(USER, 0, 101), "not owed").await;
+    let refusal = Refusal::PaymentNotOwed { order: order_id(USER, 0), amount: Fen::new(101) };
+    check_refused(&till, paid(USER, 0, 101), refusal).await;
     till.execute(paid(USER, 0, 90)).await.expect("accepted");
     assert_eq!(money(&till).await, [10, 0, 90, 0]);
 }
@@ -107,15 +115,15 @@ async fn the_back_ends_amount_counts_unless_it_exceeds_the_credits() {
 #[tokio::test]
 async fn money_that_may_have_been_paid_never_lapses() {
     let till = after(&[order(USER, 0, 60)]).await;
-    check_refused(&till, lapsed(USER, 40), "is open").await;
+    check_refused(&till, lapsed(USER, 40), Refusal::LapseWhileOpen { open: order_id(USER, 0) }).await;
     till.execute(paid(USER, 0, 60)).await.expect("accepted");
-    check_refused(&till, lapsed(USER, 100), "meanwhile").await;
+    check_refused(&till, lapsed(USER, 100), purse_changed()).await;
 }
 
 #[tokio::test]
 async fn a_release_cannot_drop_or_change_credits() {
     let till = after(&[]).await;
-    check_refused(&till, PurseCommand::Release(release(USER, &[61, 40, 5])), "meanwhile").await;
+    check_refused(&till, PurseCommand::Release(release(USER, &[61, 40, 5])), purse_changed()).await;
 }
 
 #[tokio::test]

@@ -3,10 +3,12 @@
 use world::UnixMs;
 
 use super::*;
+use crate::books::Refusal;
 use crate::payout::purse::hold::Review;
 use crate::payout::store;
 use crate::payout::sums::HeldSums;
 use crate::payout::testing::{held_at, review};
+use crate::testing::refused_as;
 
 async fn hold(till: &Till, at_ms: u64) {
     till.execute(review(USER, held_at(at_ms))).await.expect("held");
@@ -61,8 +63,7 @@ async fn the_books_refuse_orders_and_drop_withdrawals_of_a_held_user() {
     assert!(!till.purse(USER).await.is_requested);
     for by_file in [false, true] {
         let order = PurseCommand::Order { id, amount: Fen::new(60), by_file, at: START };
-        let refusal = till.execute(order).await.expect_err("held");
-        assert!(refusal.to_string().contains("its user is held"), "{refusal}");
+        assert_eq!(till.execute(order).await, Err(refused_as(&Refusal::UserHeld { order: id })));
     }
 }
 
