@@ -57,13 +57,25 @@ pub struct EventWatches {
 /// Maximum age of the event view. With an older view, no packet is opened.
 pub const STALE_MS_MAX: u64 = 30_000;
 
+/// The amount of an opening that is sent to a settler to learn the true one. The format has no way to leave it out.
+const UNKNOWN_AMOUNT: Fen = Fen::new(1);
+
+/// A settler's answer about an opening.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrueAmount {
+    /// An access node issued the packet, whose record has this amount.
+    Genuine(Fen),
+    /// No access node issued this opening, or its record is not authentic.
+    Forged,
+}
+
 /// An open whose data key the opener does not have.
 pub struct LateOpen {
-    /// The opening, whose amount means nothing yet.
+    /// The opening. Settlers ignore its amount.
     pub opening: Opening,
     /// Channel for the result of [`amount_of`](crate::settle::Settler::amount_of). It is dropped if no
     /// settler knows the amount.
-    pub amount: oneshot::Sender<Fen>,
+    pub amount: oneshot::Sender<TrueAmount>,
 }
 
 pub struct PacketOpener {
@@ -176,8 +188,7 @@ impl PacketOpener {
         decide::window(event, slot, opened_ms)?;
         let packet = record.packet_id(keys.build());
         let key = record.key_id();
-        let amount = Fen::new(1);
-        let opening = Opening {
+        let with_amount = |amount| Opening {
             packet,
             user: user.id,
             name: user.name,
@@ -198,19 +209,19 @@ impl PacketOpener {
                 assert!(opened.key == key, "the keyring used another key");
                 opened.amount
             }
-            Err(RecordError::Locked(_)) => self.ask_settlers(opening).await?,
+            Err(RecordError::Locked(_)) => self.ask_settlers(with_amount(UNKNOWN_AMOUNT)).await?,
             Err(error) => return Err(decide::record_code(&error)),
         };
-        Ok(Opening { amount, ..opening })
+        Ok(with_amount(amount))
     }
 
     async fn ask_settlers(&self, opening: Opening) -> Result<Fen, Code> {
         let (amount, told) = oneshot::channel();
         let late = self.late.as_ref().ok_or(Code::Unavailable)?;
         late.try_send(LateOpen { opening, amount }).map_err(|_| Code::Unavailable)?;
-        match told.await.map(Fen::get) {
-            Ok(0) => Err(Code::BadTicket),
-            Ok(fen @ 1..=AMOUNT_FEN_MAX) => Ok(Fen::new(fen)),
+        match told.await {
+            Ok(TrueAmount::Forged) => Err(Code::BadTicket),
+            Ok(TrueAmount::Genuine(amount)) if (1..=AMOUNT_FEN_MAX).contains(&amount.get()) => Ok(amount),
             _ => Err(Code::Unavailable),
         }
     }

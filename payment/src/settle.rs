@@ -35,7 +35,6 @@ use kvsvr::limits::{CALL_DEADLINE, DATA_VALUE_BYTES_MAX};
 use parking_lot::Mutex;
 use queue::api::{NackCause, Queue, QueueError};
 use ticket::id::{BatchId, BuildId};
-use ticket::money::Fen;
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
 use ticket::user::NameKey;
@@ -44,7 +43,7 @@ use world::mutant::{Mutant, armed};
 
 use crate::counters::Counters;
 use crate::keyspace;
-use crate::open::EventWatches;
+use crate::open::{EventWatches, TrueAmount};
 use crate::row::Reason;
 use served::Served;
 
@@ -161,10 +160,10 @@ impl Settler {
         self.denied.load(Ordering::Relaxed)
     }
 
-    /// Returns the true amount of an opening's packet, ignoring the amount in the opening. Returns zero
-    /// unless a node really issued it, so that an opener learns nothing beyond its users' tickets. Returns
+    /// Returns the true amount of an opening's packet, ignoring the amount in the opening. It counts as
+    /// forged unless a node really issued it, so that an opener learns nothing beyond its users' tickets. Returns
     /// `None` before the slot begins, and while the data key is missing, revoked or unlisted.
-    pub fn amount_of(&self, opening: &Opening) -> Option<Fen> {
+    pub fn amount_of(&self, opening: &Opening) -> Option<TrueAmount> {
         let is_its = |served: &&Arc<Served>| served.build.tag() == opening.packet.build_tag;
         let served = self.builds.lock().iter().find(is_its).cloned()?;
         let amount = check::amount(&served.watches.keys.borrow(), &served.proofs, opening);

@@ -140,13 +140,14 @@ async fn an_opener_without_the_data_key_takes_the_amount_from_a_settler() {
     let opening = setting.test.opening(1, 5);
     for (told, expected) in [
         (None, Err(Code::Unavailable)),
-        (Some(0), Err(Code::BadTicket)),
-        (Some(AMOUNT_FEN_MAX + 1), Err(Code::Unavailable)),
-        (Some(opening.amount.get()), Ok(false)),
+        (Some(TrueAmount::Forged), Err(Code::BadTicket)),
+        (Some(TrueAmount::Genuine(Fen::ZERO)), Err(Code::Unavailable)),
+        (Some(TrueAmount::Genuine(Fen::new(AMOUNT_FEN_MAX + 1))), Err(Code::Unavailable)),
+        (Some(TrueAmount::Genuine(opening.amount)), Ok(false)),
     ] {
         let settler = async {
             let open: LateOpen = asked.recv().await.expect("it asks");
-            told.map(|fen| open.amount.send(Fen::new(fen)))
+            told.map(|amount| open.amount.send(amount))
         };
         tokio::join!(setting.check(1, &ticket, NOW, expected), settler);
     }

@@ -3,13 +3,13 @@
 //! Invariant: the queue is not trusted to hold only what the opener put there.
 
 use ticket::digest::equal;
-use ticket::money::Fen;
 use ticket::open::{OpenKeyring, RecordError};
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
 use ticket::user::NameKey;
 use world::mutant::{Mutant, armed};
 
+use crate::open::TrueAmount;
 use crate::row::Reason;
 
 /// Returns the reason to reject an opening, if any. The reason is suspicious if no access node issued exactly
@@ -44,13 +44,14 @@ pub(super) fn check(
     Ok((packet.amount != opening.amount || packet.amount.is_zero()).then_some(Reason::Altered))
 }
 
-pub(super) fn amount(keys: &OpenKeyring, proofs: &Proofs, opening: &Opening) -> Option<Fen> {
+/// Returns the amount in an opening's record; `None` without a usable data key.
+pub(super) fn amount(keys: &OpenKeyring, proofs: &Proofs, opening: &Opening) -> Option<TrueAmount> {
     if !equal(&proofs.of(opening), &opening.proof) {
-        return Some(Fen::new(0));
+        return Some(TrueAmount::Forged);
     }
     match keys.open(opening.position(), &opening.record) {
-        Ok(packet) => Some(packet.amount),
-        Err(RecordError::BadTag(_) | RecordError::BadContent(_)) => Some(Fen::new(0)),
+        Ok(packet) => Some(TrueAmount::Genuine(packet.amount)),
+        Err(RecordError::BadTag(_) | RecordError::BadContent(_)) => Some(TrueAmount::Forged),
         // An unknown key may be that of an amendment which this node lacks.
         Err(_) => None,
     }

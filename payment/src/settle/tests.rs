@@ -93,11 +93,14 @@ async fn openers_are_told_the_amounts_of_packets_that_were_issued_and_of_no_othe
     let scene = Scene { clock: Arc::new(ManualClock::at(NOW)), ..Scene::new().await };
     let settler = scene.settler_with(Injector::default(), scene.test.all_keys());
     let issued = scene.test.opening(1, 1);
-    let nothing = Some(Fen::new(0));
-    assert_eq!(settler.amount_of(&Opening { amount: Fen::new(1), ..issued }), Some(issued.amount));
-    assert_eq!(settler.amount_of(&scene.test.stolen(77, 1)), nothing);
+    let forged = Some(TrueAmount::Forged);
+    assert_eq!(
+        settler.amount_of(&Opening { amount: Fen::new(1), ..issued }),
+        Some(TrueAmount::Genuine(issued.amount))
+    );
+    assert_eq!(settler.amount_of(&scene.test.stolen(77, 1)), forged);
     assert_eq!(settler.amount_of(&scene.test.opening(1, 20)), None, "its slot has not begun");
-    assert_eq!(settler.amount_of(&Opening { record: scene.test.opening(1, 2).record, ..issued }), nothing);
+    assert_eq!(settler.amount_of(&Opening { record: scene.test.opening(1, 2).record, ..issued }), forged);
     let locked = OpenKeyring::locked(scene.test.build, KEY_COUNT, KeyList::all(KEY_COUNT));
     assert_eq!(scene.settler_with(Injector::default(), Arc::new(locked)).amount_of(&issued), None);
 }

@@ -15,7 +15,7 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::http::{HttpClient, admin_call, client_of, json_body};
 use data_encoding::BASE64;
 use http::Method;
-use payment::open::LateOpen;
+use payment::open::{LateOpen, TrueAmount};
 use payment::settle::Settler;
 use ticket::id::BuildId;
 use ticket::money::Fen;
@@ -34,6 +34,23 @@ const WAITING_MAX: usize = 1_024;
 const SETTLERS_ASKED: usize = 3;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
+/// The number that stands for a forged opening between nodes of every version. No packet is worth nothing.
+const FORGED: u64 = 0;
+
+fn encode(amount: TrueAmount) -> u64 {
+    match amount {
+        TrueAmount::Genuine(amount) => amount.get(),
+        TrueAmount::Forged => FORGED,
+    }
+}
+
+fn decode(fen: u64) -> TrueAmount {
+    match fen {
+        FORGED => TrueAmount::Forged,
+        fen => TrueAmount::Genuine(Fen::new(fen)),
+    }
+}
+
 /// Returns the amount in fen of each base64 opening, as [`Settler::amount_of`] knows it.
 pub(crate) fn amounts(settler: &Settler, openings: &[String]) -> Result<Vec<Option<u64>>> {
     ErrorKind::Invalid.unless(openings.len() <= WAITING_MAX, || {
@@ -42,7 +59,7 @@ pub(crate) fn amounts(settler: &Settler, openings: &[String]) -> Result<Vec<Opti
     let amount = |text: &String| {
         let bytes = BASE64.decode(text.as_bytes()).context(ErrorKind::Invalid, "invalid opening")?;
         let opening = Opening::decode(&bytes).context(ErrorKind::Invalid, "invalid opening")?;
-        Ok(settler.amount_of(&opening).map(Fen::get))
+        Ok(settler.amount_of(&opening).map(encode))
     };
     openings.iter().map(amount).collect()
 }
@@ -111,7 +128,7 @@ fn tell(opens: Vec<LateOpen>, amounts: Vec<Option<u64>>) -> Vec<LateOpen> {
     for open in opens {
         match amounts.next().flatten() {
             // Its user may have gone.
-            Some(fen) => drop(open.amount.send(Fen::new(fen))),
+            Some(fen) => drop(open.amount.send(decode(fen))),
             None => unknown.push(open),
         }
     }
