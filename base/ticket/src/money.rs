@@ -15,9 +15,14 @@ const FEN_PER_YUAN: u64 = 100;
 #[serde(transparent)]
 pub struct Fen(u64);
 
+/// A text that is not an amount in yuan.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct MoneyError(String);
+#[error("{problem}: {hint}")]
+pub struct MoneyError {
+    pub problem: String,
+    /// What to write instead.
+    pub hint: String,
+}
 
 impl Fen {
     pub const ZERO: Fen = Fen(0);
@@ -47,30 +52,35 @@ impl Fen {
 
     /// Reads an amount in yuan: `12`, `12.3` or `12.34`.
     pub fn parse_yuan(text: &str) -> Result<Fen, MoneyError> {
-        let refused = |reason: &str| Err(MoneyError(format!("{text:?} {reason}")));
+        let refused = |problem: &str, hint: &str| {
+            Err(MoneyError { problem: format!("{text:?} {problem}"), hint: hint.to_owned() })
+        };
         if text.is_empty() {
-            return Err(MoneyError("the amount is empty: write yuan like 12.34, or 0 for nothing".into()));
+            let hint = "write yuan like 12.34, or 0 for nothing".to_owned();
+            return Err(MoneyError { problem: "the amount is empty".to_owned(), hint });
         }
         if text.starts_with(['+', '-']) {
-            return refused("has a sign: write the amount without + or -");
+            return refused("has a sign", "write the amount without + or -");
         }
         let (yuan, cents) = text.split_once('.').unwrap_or((text, "0"));
         let digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
         if !digits(yuan) || !digits(cents) {
             return refused(
-                "is not an amount in yuan: write digits and at most one point, like 12.34, \
-                 without spaces, commas, units or exponents",
+                "is not an amount in yuan",
+                "write digits and at most one point, like 12.34, without spaces, commas, units or exponents",
             );
         }
         let cents: u64 = match cents.as_bytes() {
             [tenth] => u64::from(tenth - b'0') * 10,
             [tenth, hundredth] => u64::from(tenth - b'0') * 10 + u64::from(hundredth - b'0'),
-            _ => return refused("is finer than a fen: write at most two digits after the point, like 12.34"),
+            _ => {
+                return refused("is finer than a fen", "write at most two digits after the point, like 12.34");
+            }
         };
         assert!(cents < FEN_PER_YUAN, "two digits are less than a yuan");
         let fen = yuan.parse::<u64>().ok().and_then(|y| y.checked_mul(FEN_PER_YUAN)?.checked_add(cents));
         assert!(fen.is_none_or(|fen| fen % FEN_PER_YUAN == cents), "{text:?} lost its fen");
-        let too_large = || refused(&format!("is too large: the largest amount is {} yuan", Fen::MAX));
+        let too_large = || refused("is too large", &format!("the largest amount is {} yuan", Fen::MAX));
         fen.map_or_else(too_large, |fen| Ok(Fen(fen)))
     }
 }

@@ -168,17 +168,44 @@ impl Default for Rules {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleError {
-    #[error("there is no rule {0:?}: use one of {known}", known = KEYS.map(|(key, _)| key).join(", "))]
     Unknown(String),
-    #[error("{key} cannot be {value:?}: give {accepts}")]
     Value { key: String, value: String, accepts: &'static str },
-    #[error("more than {most} {what}; remove some first")]
     TooMany { what: &'static str, most: usize },
-    #[error("{key} is already set to {value} for part of this time")]
     Planned { key: String, value: String, during: Range<UnixMs> },
 }
+
+impl RuleError {
+    pub fn problem(&self) -> String {
+        match self {
+            RuleError::Unknown(key) => format!("there is no rule {key:?}"),
+            RuleError::Value { key, value, .. } => format!("{key} cannot be {value:?}"),
+            RuleError::TooMany { what, most } => format!("more than {most} {what}; remove some first"),
+            RuleError::Planned { key, value, .. } => {
+                format!("{key} is already set to {value} for part of this time")
+            }
+        }
+    }
+
+    /// Returns what to write instead, if the key or the value is wrong.
+    pub fn hint(&self) -> Option<String> {
+        match self {
+            RuleError::Unknown(_) => Some(format!("use one of {}", KEYS.map(|(key, _)| key).join(", "))),
+            RuleError::Value { accepts, .. } => Some(format!("give {accepts}")),
+            RuleError::TooMany { .. } | RuleError::Planned { .. } => None,
+        }
+    }
+}
+
+impl std::fmt::Display for RuleError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.problem())?;
+        self.hint().map_or(Ok(()), |hint| write!(f, ": {hint}"))
+    }
+}
+
+impl std::error::Error for RuleError {}
 
 impl Rules {
     /// Returns every rule by its key. `null` means that the rule is not set.

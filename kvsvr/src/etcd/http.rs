@@ -37,6 +37,7 @@ use super::*;
 use crate::wire::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::wire::grpc_health::health_check_response::ServingStatus;
 use crate::wire::grpc_health::*;
+use crate::wire::native::Refusal;
 
 /// A health page and the checks that it runs.
 struct Probe {
@@ -174,7 +175,7 @@ impl Endpoint {
             Ok(_) => Ok(()),
             // The probe may not read that key, but the rejection proves that the member serves requests.
             Err(status) if status.code() == Code::PermissionDenied => Ok(()),
-            Err(status) if status.message() == "etcdserver: user name is empty" => Ok(()),
+            Err(status) if status.message() == Refusal::UserEmpty.text() => Ok(()),
             Err(status) => Err(format!("RANGE ERROR:{}", status.message())),
         }
     }

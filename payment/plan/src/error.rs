@@ -32,6 +32,9 @@ pub struct PlanError {
     /// The same in Chinese. JSON leaves it out, so that it does not depend on the locale.
     #[serde(skip)]
     pub chinese: Option<Translation>,
+    /// Length of the start of `message` that names a table of the script.
+    #[serde(skip)]
+    table_len: usize,
 }
 
 impl PlanError {
@@ -47,7 +50,29 @@ impl PlanError {
     pub(crate) fn at(file: impl Into<String>, place: Place, fault: Fault) -> PlanError {
         let Place { line, cell } = place;
         let chinese = fault.chinese.map(|words| *words);
-        PlanError { file: file.into(), line, cell, message: fault.message, cure: fault.hint, chinese }
+        PlanError {
+            file: file.into(),
+            line,
+            cell,
+            message: fault.message,
+            cure: fault.hint,
+            chinese,
+            table_len: 0,
+        }
+    }
+
+    /// Begins the message with the script's table that it is about.
+    pub(crate) fn in_table(mut self, title: &str) -> PlanError {
+        let start = format!("{title}: ");
+        self.message.insert_str(0, &start);
+        self.table_len = start.len();
+        self
+    }
+
+    /// Leaves the table out of the message, for a reader who has a workbook and never saw the script.
+    pub(crate) fn omit_table(&mut self) {
+        self.message.replace_range(..self.table_len, "");
+        self.table_len = 0;
     }
 
     /// Adds the same words in Chinese.

@@ -55,29 +55,12 @@ impl InputFile {
     }
 
     pub fn note(&self, line: usize, message: impl Into<String>, cure: impl Into<String>) {
-        assert!(line > 0, "lines are counted from 1");
-        self.findings.borrow_mut().push(PlanError::new(&self.name, line, message, cure));
+        self.add(PlanError::new(&self.name, line, message, cure));
     }
 
-    pub fn money(&self, line: usize, field: &str, text: &str) -> Option<Fen> {
-        let wrong = |error: MoneyError| {
-            let text = error.to_string();
-            let (message, cure) = text.rsplit_once(": ").unwrap_or((&text, "write yuan like 12.34"));
-            self.note(line, format!("{field}: {message}"), cure);
-        };
-        Fen::parse_yuan(text).map_err(wrong).ok()
-    }
-
-    pub fn name(&self, line: usize, field: &str, text: &str) -> Option<String> {
-        if text.is_empty() {
-            self.note(line, format!("{field} is empty"), "fill it in");
-        } else if text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
-            let wrong = format!("is longer than {NAME_BYTES_MAX} bytes or holds control characters");
-            self.note(line, format!("{field} {wrong}"), "shorten it to plain text");
-        } else {
-            return Some(text.to_owned());
-        }
-        None
+    fn add(&self, finding: PlanError) {
+        assert!(finding.line > 0, "lines are counted from 1");
+        self.findings.borrow_mut().push(finding);
     }
 
     pub fn into_findings(self) -> Vec<PlanError> {
@@ -140,7 +123,8 @@ impl<'a> TableReader<'a> {
     }
 
     pub fn note(&self, line: usize, message: impl Display, cure: impl Into<String>) {
-        self.file.note(line, format!("{}: {message}", self.title), cure);
+        let finding = PlanError::new(&self.file.name, line, message.to_string(), cure);
+        self.file.add(finding.in_table(&self.title));
     }
 
     pub fn wrong(&self, key: &str, message: impl Display, cure: impl Into<String>) {
@@ -198,7 +182,16 @@ impl<'a> TableReader<'a> {
 
     pub fn name(&mut self, key: &str, need: Need) -> Option<String> {
         let text = self.text(key, need)?;
-        self.file.name(self.line_of(key), &format!("{}: {key}", self.title), &text)
+        if text.is_empty() {
+            self.wrong(key, "is empty", "fill it in");
+            return None;
+        }
+        if text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
+            let problem = format!("is longer than {NAME_BYTES_MAX} bytes or holds control characters");
+            self.wrong(key, problem, "shorten it to plain text");
+            return None;
+        }
+        Some(text)
     }
 
     /// Reads a text that programs compare: it becomes part of keys, file names and seals.
@@ -231,7 +224,9 @@ impl<'a> TableReader<'a> {
     pub fn money(&mut self, key: &str, need: Need) -> Option<Fen> {
         let wanted = ("a text", "write yuan in quotes, like \"12.34\"");
         let text = self.field(key, need, wanted, DeValue::as_str)?;
-        self.file.money(self.line_of(key), &format!("{}: {key}", self.title), text)
+        let note =
+            |MoneyError { problem, hint }| self.note(self.line_of(key), format!("{key}: {problem}"), hint);
+        Fen::parse_yuan(text).map_err(note).ok()
     }
 
     pub fn number<T: TryFrom<u64>>(

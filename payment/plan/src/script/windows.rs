@@ -76,9 +76,7 @@ fn rules(table: &TableReader<'_>, script: &Script) -> BTreeMap<String, String> {
     let mut rules = BTreeMap::new();
     for (key, value, line) in table.pairs() {
         if let Err(error) = Rules::default().set(&key, &value) {
-            let text = error.to_string();
-            let (message, cure) = text.split_once(": ").unwrap_or((&text, "correct it"));
-            table.note(line, message, cure);
+            table.note(line, error.problem(), error.hint().unwrap_or_else(|| "correct it".to_owned()));
         }
         if let Some(page) = page_of(&key).filter(|page| script.pages.iter().all(|known| known.id != *page)) {
             let known: Vec<&str> = script.pages.iter().map(|page| &*page.id).collect();

@@ -61,11 +61,7 @@ impl Draft {
             finding.line = place.line;
             finding.cell.clone_from(&place.cell);
             finding.chinese.get_or_insert_with(|| rejection.clone());
-            if let Some((_table, rest)) =
-                finding.message.strip_prefix('[').and_then(|rest| rest.split_once(": "))
-            {
-                finding.message = rest.to_owned();
-            }
+            finding.omit_table();
         }
         findings
     }
