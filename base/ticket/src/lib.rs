@@ -45,6 +45,7 @@ pub mod sessions;
 pub mod sign;
 pub mod steering;
 pub mod succession;
+pub mod term;
 mod text;
 pub mod token;
 pub mod user;

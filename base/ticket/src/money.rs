@@ -74,7 +74,10 @@ impl Fen {
             [tenth] => u64::from(tenth - b'0') * 10,
             [tenth, hundredth] => u64::from(tenth - b'0') * 10 + u64::from(hundredth - b'0'),
             _ => {
-                return refused("is finer than a fen", "write at most two digits after the point, like 12.34");
+                return refused(
+                    "is finer than a fen",
+                    "write at most two digits after the point, like 12.34",
+                );
             }
         };
         assert!(cents < FEN_PER_YUAN, "two digits are less than a yuan");

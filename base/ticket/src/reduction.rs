@@ -1,6 +1,6 @@
 //! Finds the changes of an amendment that take something from users.
 //!
-//! It reads only the changes that a manifest stores, whose wording is frozen (`succession`). So it also judges the
+//! It reads only the changes that a manifest stores, whose wording is frozen (`term`). So it also judges the
 //! amendments of earlier releases, and needs no earlier edition.
 //!
 //! Invariant: packets that only move between slots or sponsors are no reduction. A change whose effect a program
@@ -12,6 +12,7 @@ use world::text::{Language, grouped};
 
 use crate::amendment::{Changes, PacketChange, Packets, Term, TermChange};
 use crate::money::{Fen, yuan};
+use crate::term::{Bounds, TermName};
 
 /// A change to the disadvantage of users.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,27 +75,24 @@ impl Changes {
 }
 
 fn of_term(change: &TermChange) -> Option<Reduction> {
-    let (kind, name) = change.what.split_once(' ').unwrap_or((&change.what, ""));
-    let name = name.to_owned();
-    match (kind, &change.before, &change.after) {
-        ("slot", _, None) => Some(Reduction::SlotRemoved { slot: name }),
-        ("slot", Some(before), Some(after)) => {
+    match (TermName::parse(&change.what)?, &change.before, &change.after) {
+        (TermName::Slot { id }, _, None) => Some(Reduction::SlotRemoved { slot: id.to_owned() }),
+        (TermName::Slot { id }, Some(before), Some(after)) => {
             let [old_start, old_end] = before.during_ms?;
             let [start, end] = after.during_ms?;
-            (start > old_start || end < old_end).then_some(Reduction::SlotCut { slot: name })
+            (start > old_start || end < old_end).then(|| Reduction::SlotCut { slot: id.to_owned() })
         }
-        ("window", _, Some(_)) => {
-            Some(Reduction::SlotRules { slot: name.split_once(" of slot ")?.1.to_owned() })
+        (TermName::Window { slot, .. }, _, Some(_)) => Some(Reduction::SlotRules { slot: slot.to_owned() }),
+        (TermName::Batch { label }, Some(before), Some(after)) => {
+            let old = Bounds::find(&before.text)?;
+            let new = Bounds::find(&after.text)?;
+            (new.min < old.min || new.max < old.max)
+                .then(|| Reduction::SmallerPackets { batch: label.to_owned() })
         }
-        ("batch", Some(before), Some(after)) => {
-            let [old_min, old_max] = bounds(before)?;
-            let [min, max] = bounds(after)?;
-            (min < old_min || max < old_max).then_some(Reduction::SmallerPackets { batch: name })
-        }
-        ("conditions", ..) => Some(Reduction::Conditions),
-        ("rules", ..) => Some(Reduction::Rules),
-        ("organiser", _, None) => Some(Reduction::TermsWithdrawn),
-        ("tax", _, None) => Some(Reduction::TaxNotBorne),
+        (TermName::Conditions, ..) => Some(Reduction::Conditions),
+        (TermName::Rules, ..) => Some(Reduction::Rules),
+        (TermName::Organiser, _, None) => Some(Reduction::TermsWithdrawn),
+        (TermName::Tax, _, None) => Some(Reduction::TaxNotBorne),
         _ => None,
     }
 }
@@ -106,22 +104,14 @@ fn of_prizes(terms: &[TermChange]) -> Option<Reduction> {
     };
     let mut gains: BTreeMap<Fen, i128> = BTreeMap::new();
     for change in terms {
-        let Some(range) = change.what.strip_prefix("prizes of ") else { continue };
-        let max = range.strip_suffix(" yuan")?.rsplit('-').next()?;
-        *gains.entry(Fen::parse_yuan(max).ok()?).or_default() += count(&change.after) - count(&change.before);
+        let Some(TermName::Prizes { max, .. }) = TermName::parse(&change.what) else { continue };
+        *gains.entry(max).or_default() += count(&change.after) - count(&change.before);
     }
     let mut balance = 0;
     gains.into_iter().rev().find_map(|(amount, gain)| {
         balance += gain;
         (balance < 0).then_some(Reduction::FewerPrizes { amount })
     })
-}
-
-/// Reads the bounds from a batch's description. They follow all free text in it.
-fn bounds(batch: &Term) -> Option<[Fen; 2]> {
-    let (_, rest) = batch.text.rsplit_once(" from ")?;
-    let (min, max) = rest.split_once(" yuan")?.0.split_once(" to ")?;
-    Some([Fen::parse_yuan(min).ok()?, Fen::parse_yuan(max).ok()?])
 }
 
 impl Reduction {

@@ -13,6 +13,7 @@ use crate::campaign::{Campaign, Picture, Prize};
 use crate::digest::Digest;
 use crate::id::SlotNo;
 use crate::manifest::{BatchEntry, FileEntry, Manifest, WindowEntry};
+use crate::term::{Bounds, TermName};
 
 /// Checks that `after` is an amendment of `before`, whose file has this digest, and that it states its changes.
 pub fn check(before: &Manifest, digest: Digest, after: &Manifest) -> Result<(), String> {
@@ -160,7 +161,7 @@ fn described(manifest: &Manifest) -> BTreeMap<(Option<u32>, String), Term> {
     for slot in &manifest.slots {
         let day = periods.claims_per_day_max.map(|_| format!("day {}", periods.day_of(slot.slot)));
         let term = Term { text: day.unwrap_or_default(), during_ms: Some([slot.start_ms, slot.end_ms]) };
-        terms.insert((None, format!("slot {}", slot.id)), term);
+        terms.insert((None, TermName::Slot { id: &slot.id }.to_string()), term);
     }
     let mut windows: BTreeMap<SlotNo, u32> = BTreeMap::new();
     for window in &manifest.windows {
@@ -169,20 +170,21 @@ fn described(manifest: &Manifest) -> BTreeMap<(Option<u32>, String), Term> {
         *number += 1;
         let rules: Vec<String> = window.rules.iter().map(|(key, value)| format!("{key} = {value}")).collect();
         let term = Term { text: rules.join(", "), during_ms: Some([window.start_ms, window.end_ms]) };
-        terms.insert((None, format!("window {number} of slot {slot}")), term);
+        terms.insert((None, TermName::Window { number: *number, slot }.to_string()), term);
     }
     for page in &manifest.consolations {
         let promise = page.exposures_max.map(|views| format!(", {views} exposures")).unwrap_or_default();
         let text = format!("weight {}{promise}", page.weight);
-        terms.insert((page.sponsor_id, format!("page {}", page.page)), lasting(text));
+        terms.insert((page.sponsor_id, TermName::Page { id: &page.page }.to_string()), lasting(text));
     }
     for batch in &manifest.batches {
         let BatchEntry { sponsor, account, funded_on, kind, split, min_fen, max_fen, .. } = batch;
         let page = if batch.page.is_empty() { String::new() } else { format!(", page {}", batch.page) };
         let owner = format!("{sponsor}, account {account}, funded on {funded_on}");
-        let text = format!("{owner}, {kind}, {split} from {min_fen} to {max_fen} yuan{page}");
-        let label = batch.batch_label();
-        terms.insert((Some(batch.sponsor_id), format!("batch {label}")), lasting(text));
+        let bounds = Bounds { min: *min_fen, max: *max_fen };
+        let text = format!("{owner}, {kind}, {split} {bounds}{page}");
+        let name = TermName::Batch { label: &batch.batch_label() }.to_string();
+        terms.insert((Some(batch.sponsor_id), name), lasting(text));
     }
     if let Some(campaign) = &manifest.campaign {
         terms.extend(campaign_terms(campaign).into_iter().map(|(what, text)| ((None, what), lasting(text))));
@@ -199,7 +201,7 @@ fn campaign_terms(campaign: &Campaign) -> Vec<(String, String)> {
     let Campaign { name, brand, terms, prizes, default_allowance: _ } = campaign;
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     let picture = |picture: &Picture| format!("{}, digest {}", picture.media_type, picture.digest());
-    let values = [
+    let shown = [
         ("name", text(name)),
         ("title", text(&brand.title)),
         ("logo", brand.logo.as_ref().map(picture)),
@@ -207,17 +209,19 @@ fn campaign_terms(campaign: &Campaign) -> Vec<(String, String)> {
         ("background colour", brand.colours.background.clone()),
         ("packet colour", brand.colours.packet.clone()),
         ("accent colour", brand.colours.accent.clone()),
-        ("rules", text(&brand.rules)),
-        ("organiser", text(&terms.organiser)),
         ("contact", text(&terms.contact)),
-        ("conditions", text(&terms.conditions)),
         ("maximum prize", terms.max_prize_fen.map(|max| format!("{max} yuan"))),
-        ("tax", terms.tax_rate.map(|rate| rate.to_string())),
+    ];
+    let judged = [
+        (TermName::Rules, text(&brand.rules)),
+        (TermName::Organiser, text(&terms.organiser)),
+        (TermName::Conditions, text(&terms.conditions)),
+        (TermName::Tax, terms.tax_rate.map(|rate| rate.to_string())),
     ];
     let prize = |Prize { min_fen, max_fen, count, .. }: &Prize| {
-        let range = if min_fen == max_fen { max_fen.to_string() } else { format!("{min_fen}-{max_fen}") };
-        (format!("prizes of {range} yuan"), count.to_string())
+        (TermName::Prizes { min: *min_fen, max: *max_fen }.to_string(), count.to_string())
     };
-    let set = values.into_iter().filter_map(|(what, value)| Some((what.to_owned(), value?)));
-    set.chain(prizes.iter().map(prize)).collect()
+    let judged = judged.into_iter().filter_map(|(name, value)| Some((name.to_string(), value?)));
+    let shown = shown.into_iter().filter_map(|(what, value)| Some((what.to_owned(), value?)));
+    shown.chain(judged).chain(prizes.iter().map(prize)).collect()
 }

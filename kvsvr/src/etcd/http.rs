@@ -34,10 +34,10 @@ use world::metrics::CONTENT_TYPE;
 use world::net::correct_oversized;
 
 use super::*;
+use crate::refusal::Refusal;
 use crate::wire::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::wire::grpc_health::health_check_response::ServingStatus;
 use crate::wire::grpc_health::*;
-use crate::wire::native::Refusal;
 
 /// A health page and the checks that it runs.
 struct Probe {

@@ -9,12 +9,10 @@ use ticket::control::{EventRecord, SlotWindow};
 use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use ticket::reduction::Reduction;
+use ticket::term::TermName;
 use ticket::user_limits::LimitKind;
 use world::UnixMs;
 use world::text::Language;
-
-/// Start of the name of a term that describes a page.
-const PAGE_TERM: &str = "page ";
 
 /// An amendment that took something from users.
 #[derive(Clone, Debug, Serialize)]
@@ -121,6 +119,9 @@ impl OwnChange {
     /// Returns the sponsor's pages that this amendment removed. They may have been shown until then.
     pub fn removed_pages(&self) -> impl Iterator<Item = &str> {
         let removed = self.terms.iter().filter(|term| term.after.is_none());
-        removed.filter_map(|term| term.what.strip_prefix(PAGE_TERM))
+        removed.filter_map(|term| match TermName::parse(&term.what)? {
+            TermName::Page { id } => Some(id),
+            _ => None,
+        })
     }
 }
