@@ -73,6 +73,7 @@ const CRATES: &[Crate] = &[
         folder: "deploy/monitor",
         allowed: "world ticket kvsvr queue access admin node shell",
     },
+    Crate { name: "office", folder: "deploy/office", allowed: "world ticket admin node monitor" },
     Crate {
         name: "lab",
         folder: "deploy/lab",
@@ -83,7 +84,7 @@ const CRATES: &[Crate] = &[
         name: "hongbao",
         folder: "deploy/hongbao",
         allowed: "world commit ticket replica kvsvr queue access payment sheet plan providers finance \
-                  admin node migrate judge shell monitor lab",
+                  admin node migrate judge shell monitor office lab",
     },
     Crate {
         name: "sim",

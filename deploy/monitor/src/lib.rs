@@ -1,10 +1,9 @@
 //! Shows a running cluster to people. [`live`] keeps a picture of it. [`console`] serves that picture as a page,
-//! and [`screen`] formats it for a terminal. [`office`] is the page for people without a shell.
+//! and [`screen`] formats it for a terminal. [`web`] has what the console shares with crate `office`.
 //!
-//! Invariant: only the office changes the cluster, through the admin API and in the name of a person.
+//! Invariant: nothing here changes the cluster.
 
 pub mod console;
 pub mod live;
-pub mod office;
 pub mod screen;
-mod web;
+pub mod web;

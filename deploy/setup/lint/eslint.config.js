@@ -3,7 +3,12 @@
 import js from '@eslint/js';
 import globals from 'globals';
 
-const IN_BROWSERS = ['access/src/edge/page/**/*.js', 'deploy/monitor/src/**/*.js', 'tests/page/**/*.js'];
+const IN_BROWSERS = [
+  'access/src/edge/page/**/*.js',
+  'deploy/monitor/src/**/*.js',
+  'deploy/office/page/**/*.js',
+  'tests/page/**/*.js',
+];
 
 export default [
   js.configs.recommended,

@@ -1,6 +1,6 @@
 // The office's types, for the lint. `docs/reference/admin.md` and `office/audience.rs` in crate `node` explain the answers.
 
-import type { Child } from '../../console/draw.js';
+import type { Child } from '../../monitor/src/console/draw.js';
 
 export interface Person {
   name: string;

@@ -5,11 +5,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use monitor::live::Live;
+use monitor::live::model::Picture;
 use node::office::Desk;
 use parking_lot::Mutex;
-
-use crate::live::Live;
-use crate::live::model::Picture;
 
 const UNREAD_FOR: Duration = Duration::from_secs(60);
 

@@ -3,9 +3,9 @@
 // Invariants: one action runs at a time. Figures that cannot be refreshed are dimmed, with the reason. Signing out
 // loads the page anew, so nothing of one person stays in memory for the next.
 
-import { element, update } from '../../console/draw.js';
-import { board } from '../../console/panels.js';
-import { addWords, chooseLanguage, say, switchLanguage } from '../../console/words.js';
+import { element, update } from '../../monitor/src/console/draw.js';
+import { board } from '../../monitor/src/console/panels.js';
+import { addWords, chooseLanguage, say, switchLanguage } from '../../monitor/src/console/words.js';
 import { Refusal, hasRole, read, session } from './api.js';
 import { entrance } from './entrance.js';
 import { event } from './event.js';
@@ -14,7 +14,7 @@ import { requests } from './requests.js';
 import { users } from './users.js';
 import { WORDS } from './words.js';
 
-/** @import { Picture } from '../../console/picture.js' */
+/** @import { Picture } from '../../monitor/src/console/picture.js' */
 /** @import { Actions, View } from './types.js' */
 
 /** @type {Picture | null} */

@@ -2,8 +2,8 @@
 //
 // Invariant: what could not be looked up is shown as unknown, never as absent or zero.
 
-import { element } from '../../console/draw.js';
-import { say } from '../../console/words.js';
+import { element } from '../../monitor/src/console/draw.js';
+import { say } from '../../monitor/src/console/words.js';
 import { read, session } from './api.js';
 import { badge, callout, field, form, moment, money, part, sayCode, stat, table, zoneOf } from './parts.js';
 

@@ -1,8 +1,8 @@
 //! The office: the page on which treasurers approve, support looks users up, and marketing watches the event.
 //!
 //! ```text
-//!   browser --token--> route (office/route.rs) --> who is it? --> the node's admin API, with that token
-//!                                                             \-> a view that the node reads, if the role allows
+//!   browser --token--> route (route.rs) --> who is it? --> the node's admin API, with that token
+//!                                                      \-> a view that the node reads, if the role allows
 //! ```
 //! The token travels in a header that the page sets, and never in a cookie. So another site has nothing to act
 //! with.
@@ -28,6 +28,7 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
+use monitor::web::{File, SHARED, file, respond};
 use node::office::Desk;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -38,24 +39,23 @@ use world::subject::PersonRole;
 
 use self::picture::Watch;
 use self::route::Route;
-use crate::web::{File, SHARED, file, respond};
 
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 const TOKEN_DIGITS: usize = 64;
 const JSON: &str = "application/json";
 
-const PAGE: [File; 1] = [("", include_str!("office/page/index.html"))];
+const PAGE: [File; 1] = [("", include_str!("../page/index.html"))];
 const PARTS: [File; 9] = [
-    ("office.css", include_str!("office/page/office.css")),
-    ("office.js", include_str!("office/page/office.js")),
-    ("api.js", include_str!("office/page/api.js")),
-    ("parts.js", include_str!("office/page/parts.js")),
-    ("entrance.js", include_str!("office/page/entrance.js")),
-    ("requests.js", include_str!("office/page/requests.js")),
-    ("users.js", include_str!("office/page/users.js")),
-    ("event.js", include_str!("office/page/event.js")),
-    ("words.js", include_str!("office/page/words.js")),
+    ("office.css", include_str!("../page/office.css")),
+    ("office.js", include_str!("../page/office.js")),
+    ("api.js", include_str!("../page/api.js")),
+    ("parts.js", include_str!("../page/parts.js")),
+    ("entrance.js", include_str!("../page/entrance.js")),
+    ("requests.js", include_str!("../page/requests.js")),
+    ("users.js", include_str!("../page/users.js")),
+    ("event.js", include_str!("../page/event.js")),
+    ("words.js", include_str!("../page/words.js")),
 ];
 
 /// Returns the routes of a node's office.
@@ -159,12 +159,13 @@ impl Office {
     }
 }
 
-/// Finds a file by the path that it has in the source, so that the scripts' imports hold in both.
+/// Finds a file by the path that it has below `deploy`, so that the scripts' imports hold in the source too. The page
+/// itself links the shared files by their shorter path.
 fn page_file(path: &str) -> Option<Response<String>> {
     match path.rsplit_once('/')? {
         ("", name) => file(&PAGE, name),
         ("/office/page", name) => file(&PARTS, name),
-        ("/console", name) => file(&SHARED, name),
+        ("/console" | "/monitor/src/console", name) => file(&SHARED, name),
         _ => None,
     }
 }

@@ -3,8 +3,8 @@
 // Invariants: every figure says whether the cluster has checked it. Only the treasurer replaces the request on the
 // screen, so a new one cannot slip under a click.
 
-import { element } from '../../console/draw.js';
-import { isChinese, say, translate, whole } from '../../console/words.js';
+import { element } from '../../monitor/src/console/draw.js';
+import { isChinese, say, translate, whole } from '../../monitor/src/console/words.js';
 import { Refusal, change, read } from './api.js';
 import { badge, button, callout, field, form, moment, money, nothing, part, sayCode, table, zoneOf } from './parts.js';
 import { TERMS } from './words.js';

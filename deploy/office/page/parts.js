@@ -1,9 +1,9 @@
 // The elements and formats that all of the office's views use.
 
-import { element } from '../../console/draw.js';
-import { clockOf, say, yuan } from '../../console/words.js';
+import { element } from '../../monitor/src/console/draw.js';
+import { clockOf, say, yuan } from '../../monitor/src/console/words.js';
 
-/** @import { Attributes, Child } from '../../console/draw.js' */
+/** @import { Attributes, Child } from '../../monitor/src/console/draw.js' */
 /** @typedef {'good' | 'warn' | 'bad' | 'plain'} Tone */
 
 /** @param {number} fen */

@@ -3,8 +3,8 @@
 // Invariant: the browser generates the token, so the inviter never sees it. The tab keeps it before the node hears
 // of it, so neither a lost answer nor a reload loses it.
 
-import { element } from '../../console/draw.js';
-import { say } from '../../console/words.js';
+import { element } from '../../monitor/src/console/draw.js';
+import { say } from '../../monitor/src/console/words.js';
 import { Refusal, change, randomHex, read, session, signIn } from './api.js';
 import { button, callout, field, form, nothing, sayCode } from './parts.js';
 

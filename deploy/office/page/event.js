@@ -2,8 +2,8 @@
 //
 // Invariant: an estimate is marked with ≈, and a figure that is not counted yet shows as a dash.
 
-import { bar, chart, element } from '../../console/draw.js';
-import { say, whole } from '../../console/words.js';
+import { bar, chart, element } from '../../monitor/src/console/draw.js';
+import { say, whole } from '../../monitor/src/console/words.js';
 import { change, hasRole, randomHex, read } from './api.js';
 import { badge, button, field, form, moment, money, nothing, part, sayCode, stat, table, zoneOf } from './parts.js';
 
