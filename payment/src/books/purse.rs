@@ -134,7 +134,7 @@ pub enum OrderState {
     /// The back end has given no final answer. The money may have left.
     Open,
     Paid,
-    /// The back end holds this id as finally failed. The money is owed again.
+    /// The back end has recorded this id as finally failed. The money is owed again.
     Refused,
 }
 
@@ -190,7 +190,7 @@ pub enum NoteKind {
     Refused,
     /// The purse disagrees with its signature or with the back end, and a person has to look.
     Stopped,
-    /// The back end holds the open order, and has not decided.
+    /// The back end has accepted the open order, and has not decided.
     Waiting,
     /// The back end keeps giving no valid answer about the open order.
     Failing,
@@ -201,7 +201,7 @@ pub enum NoteKind {
 }
 
 impl NoteKind {
-    /// Returns true if the back end has said that it holds the open order, and so may still pay it.
+    /// Returns true if the back end has said that it has accepted the open order, and so may still pay it.
     pub fn is_with_back_end(self) -> bool {
         matches!(self, NoteKind::Waiting | NoteKind::Confirm)
     }

@@ -49,7 +49,7 @@ fn expiry(deadline_ms: UnixMs, made_ms: UnixMs) -> Note {
 pub struct CloseOutlook {
     /// Orders that would be closed.
     pub due: Tally,
-    /// Purses whose order the back end holds, or may hold.
+    /// Purses whose order the back end has accepted, or may have.
     pub undecided: Held,
     /// Purses whose order was rejected although it is within the maximum.
     pub within_maximum: Held,

@@ -19,7 +19,7 @@ pub(super) enum Lane {
     News,
     /// Its order has not failed, and waits for the end of a halt.
     Untried,
-    /// The back end holds its order, and has not decided.
+    /// The back end has accepted its order, and has not decided.
     Undecided,
     /// Its order has failed a few times, which may be chance.
     Failed,

@@ -58,8 +58,8 @@ pub(super) struct Job {
     pub made_ms: UnixMs,
     /// Uptime at which the attempt began.
     pub began_at: Duration,
-    /// True if the back end has said in this attempt that it holds the order.
-    pub is_held: bool,
+    /// True if the back end has said in this attempt that it has accepted the order.
+    pub is_accepted: bool,
     pub was_sent: bool,
     /// The most that the back end may pay under all ids of the purse.
     credits: Fen,
@@ -93,7 +93,7 @@ impl Job {
             share: None,
             made_ms,
             began_at: Duration::ZERO,
-            is_held: false,
+            is_accepted: false,
             was_sent: false,
             credits,
             deadline_ms: trusted.terms.deadline_ms,
@@ -198,7 +198,7 @@ impl Attempt<'_> {
         if self.job.purse.open_order().is_none() {
             return Err(vet(answer));
         }
-        self.job.is_held = matches!(answer, Answer::Waiting | Answer::Unconfirmed(_));
+        self.job.is_accepted = matches!(answer, Answer::Waiting | Answer::Unconfirmed(_));
         let is_withheld = self.job.purse.hold.is_some() && !armed(Mutant::HeldOrderSent);
         let lacks_prompt = self.job.purse.note_kind() != Some(NoteKind::Confirm) && !is_late && !is_withheld;
         match answer {
@@ -349,7 +349,7 @@ impl Attempt<'_> {
         let today = day_of(self.shared.parts.clock.now());
         let has_share = self.job.share.as_ref().is_some_and(|share| share.day == today);
         let was_counted = self.job.memory.counted_on == Some((self.job.transfer.id.number, today));
-        if has_share || was_counted || self.job.is_held {
+        if has_share || was_counted || self.job.is_accepted {
             return Ok(());
         }
         self.job.share = match daily_limit::count(self.shared, self.job.transfer.amount).await {

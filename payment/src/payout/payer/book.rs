@@ -150,11 +150,13 @@ fn judge_answer(shared: &Shared, job: &mut Job, answer: Answer) -> Booking {
         Answer::Waiting => poll(shared, job, Note::new(NoteKind::Waiting, "")),
         Answer::Unconfirmed(Some(prompt)) => poll(shared, job, Note::new(NoteKind::Confirm, &prompt)),
         Answer::Unconfirmed(None) => {
-            let held = held_note(job, "");
-            poll(shared, job, held)
+            let accepted = accepted_note(job, "");
+            poll(shared, job, accepted)
         }
-        Answer::Blocked(words) if !job.is_held => block(shared, job, Note::new(NoteKind::Blocked, &words)),
-        Answer::DailyLimit(reason) if shared.parts.backend.needs_withdrawal() && !job.is_held => {
+        Answer::Blocked(words) if !job.is_accepted => {
+            block(shared, job, Note::new(NoteKind::Blocked, &words))
+        }
+        Answer::DailyLimit(reason) if shared.parts.backend.needs_withdrawal() && !job.is_accepted => {
             postpone(shared, job, &Postponement { until: next_midnight(shared.parts.clock.now()), reason })
         }
         Answer::Paused(words) | Answer::DailyLimit(words) => fail(job, &words, tuning.retry_max),
@@ -168,23 +170,23 @@ fn judge_answer(shared: &Shared, job: &mut Job, answer: Answer) -> Booking {
     }
 }
 
-/// Returns the note of an order that the back end holds. It keeps what the app needs to ask the user.
-fn held_note(job: &Job, words: &str) -> Note {
+/// Returns the note of an order that the back end has accepted. It keeps what the app needs to ask the user.
+fn accepted_note(job: &Job, words: &str) -> Note {
     let prompt = job.purse.note.clone().filter(|note| note.kind == NoteKind::Confirm);
     prompt.unwrap_or_else(|| Note::new(NoteKind::Waiting, words))
 }
 
-fn poll(shared: &Shared, job: &mut Job, held: Note) -> Booking {
+fn poll(shared: &Shared, job: &mut Job, accepted: Note) -> Booking {
     job.memory.lane = Lane::Undecided;
-    Booking { command: note(job, held), pause: back_off(job, shared.parts.tuning.poll_max) }
+    Booking { command: note(job, accepted), pause: back_off(job, shared.parts.tuning.poll_max) }
 }
 
 fn fail(job: &mut Job, words: &str, pause_max: Duration) -> Booking {
     job.memory.lane = if job.memory.attempts < ATTEMPTS_UNTIL_STUCK { Lane::Failed } else { Lane::Stuck };
     // A failed question changes nothing at the back end, so what is known about the order stays true.
     let is_known = !job.was_sent && job.purse.note_kind().is_some_and(|kind| kind != NoteKind::Failing);
-    let command = if job.is_held {
-        note(job, held_note(job, words))
+    let command = if job.is_accepted {
+        note(job, accepted_note(job, words))
     } else {
         note(job, Note::new(NoteKind::Failing, words)).filter(|_| !is_known)
     };

@@ -1,7 +1,7 @@
 //! Chooses the purses that a payer looks at next.
 //!
 //! Invariant I17: while first tries wait, repeats get only a small share of the calls. A halted payer goes on
-//! reading purses and asking about orders that the back end holds; only its sends are limited to probes.
+//! reading purses and asking about orders that the back end has accepted; only its sends are limited to probes.
 
 use std::time::Duration;
 

@@ -44,7 +44,7 @@ async fn an_order_that_the_back_end_holds_is_noted_and_followed_beyond_the_deadl
     tokio::time::advance(3 * DAY).await;
     pass(5).await;
     assert_eq!(note(&till).await, Some(NoteKind::Waiting));
-    till.wallet.0.lock().orders.get_mut(&order_id(USER, 0)).expect("held").1 = Answer::Paid(Fen::new(10));
+    till.wallet.0.lock().orders.get_mut(&order_id(USER, 0)).expect("accepted").1 = Answer::Paid(Fen::new(10));
     pass(30).await;
     assert_eq!(till.sums().await.paid.get(), 10);
 }
