@@ -4,7 +4,7 @@
 //! must leave room for this one within the signed credits. The store is not trusted with that sum, because a
 //! compromised voter could reset it.
 //!
-//! Invariants: nothing is sent for a held purse, after the deadline, beyond the daily limit, or without a current
+//! Invariants: nothing is sent for a held user, after the deadline, beyond the daily limit, or without a current
 //! mandate. A call that takes much longer than others gives up its place, so silent payees hold up nobody (I17).
 
 use std::time::Duration;
@@ -117,7 +117,7 @@ pub(super) enum Outcome {
     /// The order is absent, and its user has stopped waiting for it.
     Unawaited,
     /// The order is absent, and its user is held.
-    Withheld,
+    UserHeld,
     /// The order is absent after the deadline. With the note that says so.
     Late(Note),
     /// The back end has paid nothing under the first id of a restored purse.
@@ -199,8 +199,8 @@ impl Attempt<'_> {
             return Err(vet(answer));
         }
         self.job.is_accepted = matches!(answer, Answer::Waiting | Answer::Unconfirmed(_));
-        let is_withheld = self.job.purse.hold.is_some() && !armed(Mutant::HeldOrderSent);
-        let lacks_prompt = self.job.purse.note_kind() != Some(NoteKind::Confirm) && !is_late && !is_withheld;
+        let is_held = self.job.purse.hold.is_some() && !armed(Mutant::HeldOrderSent);
+        let lacks_prompt = self.job.purse.note_kind() != Some(NoteKind::Confirm) && !is_late && !is_held;
         match answer {
             Answer::Absent if is_repeat && armed(Mutant::AbsentIsRefusal) => {
                 Ok(Answer::Refused("not found".to_owned()))
@@ -208,7 +208,7 @@ impl Attempt<'_> {
             Answer::Absent | Answer::Blocked(_) if is_late => {
                 Err(Outcome::Late(absence(parts.backend, self.job.deadline_ms, self.job.made_ms, asked_at)))
             }
-            Answer::Absent if is_withheld => Err(Outcome::Withheld),
+            Answer::Absent if is_held => Err(Outcome::UserHeld),
             Answer::Absent if !self.job.is_awaited => Err(Outcome::Unawaited),
             Answer::Absent => match self.job.postponement.take() {
                 Some(postponement) => Err(Outcome::Postponed(postponement)),

@@ -132,7 +132,7 @@ fn judge(shared: &Shared, job: &mut Job, outcome: Outcome) -> Booking {
         }
         Outcome::Postponed(postponement) => postpone(shared, job, &postponement),
         // It is asked about again, because a request from before the hold may still arrive.
-        Outcome::Withheld => {
+        Outcome::UserHeld => {
             job.memory.lane = Lane::Stuck;
             Booking { command: None, pause: back_off(job, shared.parts.tuning.after_refusal) }
         }

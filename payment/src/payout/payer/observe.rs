@@ -57,7 +57,7 @@ pub(super) fn observe(shared: &Shared, job: &mut Job, outcome: Outcome) -> Outco
 
 fn count(counts: &mut Counts, outcome: &Outcome) {
     let count = match outcome {
-        Outcome::Deferred | Outcome::Halted | Outcome::Unawaited | Outcome::Withheld | Outcome::Vetted => {
+        Outcome::Deferred | Outcome::Halted | Outcome::Unawaited | Outcome::UserHeld | Outcome::Vetted => {
             return;
         }
         Outcome::Stopped(_) => &mut counts.stopped,
