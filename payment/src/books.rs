@@ -264,7 +264,7 @@ fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
     if row.state != RowState::Pending {
         return Err(Refusal::RowFinished { packet, state: row.state, asked: last });
     }
-    let transfer = if reason.is_none() { Transfer::credit } else { Transfer::release };
+    let transfer = if reason.is_none() { Transfer::credit } else { Transfer::reject };
     let balances = post(state, &transfer(packet, row.amount)?)?;
     let writes = vec![(keyspace::row(packet).key, row.with_state(last).encode())];
     Ok(Decision { writes, balances, ..Decision::default() })
@@ -314,7 +314,7 @@ fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
         return Err(Refusal::EventNotEnded { state: event });
     }
     let of = |kind| Account { tag, batch, kind };
-    if let Some(fen) = balance(state, of(AccountKind::Held))?.filter(|fen| *fen != 0) {
+    if let Some(fen) = balance(state, of(AccountKind::Pending))?.filter(|fen| *fen != 0) {
         return Err(Refusal::MoneyPending { batch, fen });
     }
     let left = match balance(state, of(AccountKind::Refunded))? {

@@ -43,7 +43,7 @@ pub enum AccountKind {
     /// Deposited and not yet given away.
     Escrow = 1,
     /// Opened, waiting to be compared with the plan.
-    Held = 2,
+    Pending = 2,
     Payable = 3,
     Refunded = 4,
     /// The outside world, from which the deposit came.
@@ -52,9 +52,13 @@ pub enum AccountKind {
 
 impl AccountKind {
     pub const ALL: [AccountKind; 5] = {
-        use AccountKind::{Escrow, Held, Payable, Refunded, Sponsor};
-        [Escrow, Held, Payable, Refunded, Sponsor]
+        use AccountKind::{Escrow, Payable, Pending, Refunded, Sponsor};
+        [Escrow, Pending, Payable, Refunded, Sponsor]
     };
+
+    /// The former name of [`AccountKind::Pending`].
+    #[allow(non_upper_case_globals, reason = "it stands for a variant")]
+    pub const Held: AccountKind = AccountKind::Pending;
 
     pub(crate) fn from_u8(number: u8) -> Option<AccountKind> {
         AccountKind::ALL.get(usize::from(number).checked_sub(1)?).copied()
@@ -65,7 +69,8 @@ impl fmt::Display for AccountKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             AccountKind::Escrow => "escrow",
-            AccountKind::Held => "held",
+            // Reports have always shown the account under this name.
+            AccountKind::Pending => "held",
             AccountKind::Payable => "payable",
             AccountKind::Refunded => "refunded",
             AccountKind::Sponsor => "sponsor",

@@ -2,14 +2,14 @@
 //! one batch; the sum over all accounts is zero, always.
 //!
 //! ```text
-//!             fund               hold                 credit
-//!   Sponsor --------> Escrow --------------> Held --------------> Payable
+//!             fund              settle                credit
+//!   Sponsor --------> Escrow ------------> Pending -------------> Payable
 //!                       |  '------------- instant -------------->   ^
-//!                       |                     '--- release (rejected) --> Escrow
+//!                       |                     '--- reject --> Escrow
 //!                       '---- refund ----> Refunded
 //! ```
 //! Sponsor goes negative by the sponsor's deposit; the other accounts never go negative. For each batch at
-//! rest, Payable = credited, Held = pending, Refunded = refunded and Escrow = unissued. Each data group holds
+//! rest, Payable = credited, Pending = pending, Refunded = refunded and Escrow = unissued. Each data group holds
 //! a part of each account, and its parts of Escrow and Refunded may be negative.
 //!
 //! Invariant: the two legs of a transfer add up to zero, and no balance overflows an i64.
@@ -68,7 +68,7 @@ impl Transfer {
     /// Returns the transfer that brings a row's money to its current state; `None` for a rejected row.
     pub fn of_row(Row { packet, amount, state, .. }: &Row) -> Option<Checked> {
         let to = match state {
-            RowState::Pending => AccountKind::Held,
+            RowState::Pending => AccountKind::Pending,
             RowState::Credited => AccountKind::Payable,
             RowState::Rejected(_) => return None,
         };
@@ -76,11 +76,11 @@ impl Transfer {
     }
 
     pub fn credit(packet: PacketId, amount: Fen) -> Checked {
-        Transfer::new(packet.build_tag, packet.batch, [AccountKind::Held, AccountKind::Payable], amount)
+        Transfer::new(packet.build_tag, packet.batch, [AccountKind::Pending, AccountKind::Payable], amount)
     }
 
-    pub fn release(packet: PacketId, amount: Fen) -> Checked {
-        Transfer::new(packet.build_tag, packet.batch, [AccountKind::Held, AccountKind::Escrow], amount)
+    pub fn reject(packet: PacketId, amount: Fen) -> Checked {
+        Transfer::new(packet.build_tag, packet.batch, [AccountKind::Pending, AccountKind::Escrow], amount)
     }
 
     /// Returns the refund of what is left; below zero in a group in which more was opened than funded.

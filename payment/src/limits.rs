@@ -42,7 +42,7 @@ pub struct Limits {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Held(BTreeMap<Bytes, u32>);
+pub(crate) struct UserCounts(BTreeMap<Bytes, u32>);
 
 impl Limits {
     pub fn of(manifest: &Manifest) -> Limits {
@@ -132,7 +132,7 @@ pub(crate) fn kind_of(cap: &Cap) -> LimitKind {
     }
 }
 
-impl Held {
+impl UserCounts {
     /// Counts one more packet. Returns the first cap that it exceeds.
     pub(crate) fn add(&mut self, limits: &Limits, batch: BatchId, slot: SlotNo) -> Option<Cap> {
         let mut over = None;
@@ -169,8 +169,8 @@ mod tests {
     /// Returns the limit that each of these packets exceeds, given as batch and slot.
     fn exceeded(packets: UserLimits, opened: &[(u16, u16)]) -> Vec<Option<LimitKind>> {
         let limits = limits(packets);
-        let mut held = Held::default();
-        let over = opened.iter().map(|(batch, slot)| held.add(&limits, BatchId(*batch), SlotNo(*slot)));
+        let mut counts = UserCounts::default();
+        let over = opened.iter().map(|(batch, slot)| counts.add(&limits, BatchId(*batch), SlotNo(*slot)));
         over.map(|cap| cap.as_ref().map(kind_of)).collect()
     }
 

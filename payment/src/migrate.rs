@@ -140,6 +140,6 @@ impl Unexplained {
     /// Returns true if a batch has nothing in escrow and nothing pending.
     pub fn is_spent(&self, tag: BuildTag, batch: BatchId) -> bool {
         let is_empty = |kind| self.found.get(&Account { tag, batch, kind }).is_none_or(|fen| *fen == 0);
-        is_empty(AccountKind::Escrow) && is_empty(AccountKind::Held)
+        is_empty(AccountKind::Escrow) && is_empty(AccountKind::Pending)
     }
 }

@@ -160,7 +160,7 @@ async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part
         let due = remainder(batch, spent)?;
         let balance = |kind| found.balance(Account { tag, batch: batch.batch, kind });
         let booked = i128::from(balance(AccountKind::Escrow)) + i128::from(balance(AccountKind::Refunded));
-        if booked != i128::from(due.fen.get()) || balance(AccountKind::Held) != 0 {
+        if booked != i128::from(due.fen.get()) || balance(AccountKind::Pending) != 0 {
             return guard(format!(
                 "batch {} has {} yuan in packets that were not credited, \
                  but its accounts show {} yuan left and {} yuan pending; \
@@ -168,7 +168,7 @@ async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part
                 batch.batch,
                 yuan(due.fen.get()),
                 yuan(booked),
-                yuan(balance(AccountKind::Held))
+                yuan(balance(AccountKind::Pending))
             ));
         }
         dues.insert(batch.batch, due);

@@ -122,7 +122,7 @@ impl Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RowState {
-    /// Opened and held; reconcile will compare it with the plan.
+    /// Opened, and not credited yet; reconcile will compare it with the plan.
     Pending,
     Credited,
     /// Earned nothing; the money stays with the batch.

@@ -4,7 +4,7 @@
 //! read at different moments, and only bounds can be checked:
 //! ```text
 //!   accounts of a batch, before and after the rows    its rows must add up to
-//!   the same ........................................ credited = Payable, pending = Held
+//!   the same ........................................ credited = Payable, pending = Pending
 //!   different ....................................... Payable before <= credited <= Payable after
 //! ```
 //! Invariant: memory holds one page of rows and a few sums for each batch, however many winners there are.
@@ -192,9 +192,9 @@ impl<'a> Winners<'a> {
         let sums = self.batches.get(&batch).copied().unwrap_or_default();
         check(RowState::Credited, sums.credited, AccountKind::Payable)?;
         let is_at_rest =
-            [AccountKind::Payable, AccountKind::Held].iter().all(|kind| before(*kind) == after(*kind));
+            [AccountKind::Payable, AccountKind::Pending].iter().all(|kind| before(*kind) == after(*kind));
         if is_at_rest {
-            check(RowState::Pending, sums.pending, AccountKind::Held)?;
+            check(RowState::Pending, sums.pending, AccountKind::Pending)?;
         }
         Ok(is_at_rest)
     }

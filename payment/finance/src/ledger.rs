@@ -109,7 +109,7 @@ impl Totals {
             let account = match account.kind {
                 AccountKind::Sponsor => Account::Cash,
                 AccountKind::Escrow => Account::Unopened(account.batch),
-                AccountKind::Held => Account::Pending(account.batch),
+                AccountKind::Pending => Account::Pending(account.batch),
                 AccountKind::Payable | AccountKind::Refunded => continue,
             };
             *balances.entry(account).or_default() -= i128::from(fen);

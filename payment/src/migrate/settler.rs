@@ -25,7 +25,7 @@ use ticket::user_limits::LimitKind;
 
 use crate::keyspace;
 use crate::ledger::{Ledger, Transfer};
-use crate::limits::{Held, Limits, kind_of};
+use crate::limits::{Limits, UserCounts, kind_of};
 use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState, StoredError};
 
@@ -116,11 +116,11 @@ impl OldSettler {
             return None;
         }
         // Builds of that commit have no limits for slots or days, so any slot will do.
-        let mut held = Held::default();
+        let mut counts = UserCounts::default();
         for claimed in claims {
-            held.add(&self.limits, claimed.batch, opening.slot);
+            counts.add(&self.limits, claimed.batch, opening.slot);
         }
-        let exceeded = held.add(&self.limits, opening.packet.batch, opening.slot)?;
+        let exceeded = counts.add(&self.limits, opening.packet.batch, opening.slot)?;
         Some(if kind_of(&exceeded) == LimitKind::Event {
             Reason::OverEventLimit
         } else {

@@ -24,7 +24,7 @@ use super::log::{Addition, Entry, LogError, PayoutLog};
 use super::purse::hold::{Hold, Review};
 use super::purse::{CREDITS_MAX, Credit, Purse, Release};
 use super::store::{self, StoreError};
-use crate::limits::{Held, Limits, kind_of};
+use crate::limits::{Limits, UserCounts, kind_of};
 use crate::row::Row;
 
 /// Purses that are signed before other tasks get their turn.
@@ -219,12 +219,12 @@ impl Releaser {
 
     fn check_limits(&self, user: User, credits: &[Credit]) -> Result<(), Box<Obstacle>> {
         let Some(limits) = &self.limits else { return Ok(()) };
-        let mut held = Held::default();
+        let mut counts = UserCounts::default();
         for credit in credits {
-            if let Some(cap) = held.add(limits, credit.packet.batch, credit.slot) {
+            if let Some(cap) = counts.add(limits, credit.packet.batch, credit.slot) {
                 let of = kind_of(&cap).name();
                 return Err(
-                    Obstacle::OverLimit { user, of, most: cap.limit, opened: held.count(&cap) }.into()
+                    Obstacle::OverLimit { user, of, most: cap.limit, opened: counts.count(&cap) }.into()
                 );
             }
         }

@@ -21,7 +21,7 @@ use super::report::{
 use crate::amended::AmendmentSummary;
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind, Ledger, LedgerError, Transfer};
-use crate::limits::{Held, Limits, kind_of};
+use crate::limits::{Limits, UserCounts, kind_of};
 use crate::row::{Reason, Row, RowState};
 
 /// Maximum number of suspicious rejections that are merely listed. More are a finding.
@@ -231,13 +231,13 @@ impl<'a> Auditor<'a> {
             return;
         }
         packets.sort_unstable();
-        let mut held = Held::default();
+        let mut counts = UserCounts::default();
         let exceeded: Vec<_> =
-            packets.iter().filter_map(|(batch, slot)| held.add(&self.limits, *batch, *slot)).collect();
+            packets.iter().filter_map(|(batch, slot)| counts.add(&self.limits, *batch, *slot)).collect();
         self.list_at(Section::Limits, user.0);
         for cap in exceeded {
             let of = kind_of(&cap).name();
-            self.finding(Finding::OverLimit { user, of, most: cap.limit, opened: held.count(&cap) });
+            self.finding(Finding::OverLimit { user, of, most: cap.limit, opened: counts.count(&cap) });
         }
     }
 
@@ -307,7 +307,7 @@ impl<'a> Auditor<'a> {
         for account in accounts.collect::<BTreeSet<Account>>() {
             let rule = match account.kind {
                 AccountKind::Escrow => "account escrow",
-                AccountKind::Held => "account held",
+                AccountKind::Pending => "account held",
                 AccountKind::Payable => "account payable",
                 AccountKind::Refunded => "account refunded",
                 AccountKind::Sponsor => "account sponsor",

@@ -314,7 +314,7 @@ impl Follower {
                 confirmed: Fen::new(confirmed),
             });
         }
-        let opened = u128::from(credited) + u128::from(total(AccountKind::Held));
+        let opened = u128::from(credited) + u128::from(total(AccountKind::Pending));
         if opened != self.known.seen_fen() || self.sweep_at <= now {
             self.sweep.begin();
             self.sweep_at = now + SWEEP_EVERY;

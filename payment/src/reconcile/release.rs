@@ -52,12 +52,12 @@ const OBSTACLES_MAX: usize = 1_000;
 pub struct ReleaseOutcome {
     /// Packets that were in no purse before.
     pub released: Released,
-    /// Credited packets that were held back, because they are not confirmed, their user is blocked, or they
+    /// Credited packets that were left out, because they are not confirmed, their user is blocked, or they
     /// exceed the ceiling.
     pub left: Tally,
-    /// True if confirmed packets were held back for the ceiling.
+    /// True if confirmed packets were left out for the ceiling.
     pub is_at_ceiling: bool,
-    /// Users whose new packets were held back.
+    /// Users whose new packets were left out.
     pub blocked_users: u64,
     /// The reasons for the first thousand of them.
     pub obstacles: Vec<Obstacle>,

@@ -181,7 +181,7 @@ fn one_batch(
         findings.must(!reading.at_once || is.saturating_add_unsigned(overdraft) >= 0, at, || {
             format!("account {kind} of batch {batch} stands at {is} fen")
         });
-        let may_fall = matches!(kind, AccountKind::Escrow | AccountKind::Held);
+        let may_fall = matches!(kind, AccountKind::Escrow | AccountKind::Pending);
         findings.must(may_fall || was <= is, at, || {
             format!("account {kind} of batch {batch} fell from {was} to {is} fen")
         });

@@ -43,7 +43,7 @@ pub(super) async fn by_batch(kv: &dyn Kv, build: BuildId) -> Result<BTreeMap<Bat
         let batch = batches.entry(account.batch).or_default();
         let (field, fen) = match account.kind {
             AccountKind::Sponsor => (&mut batch.funded_fen, balance.checked_neg()),
-            AccountKind::Held => (&mut batch.pending_fen, Some(balance)),
+            AccountKind::Pending => (&mut batch.pending_fen, Some(balance)),
             AccountKind::Payable => (&mut batch.credited_fen, Some(balance)),
             AccountKind::Refunded => (&mut batch.refunded_fen, Some(balance)),
             AccountKind::Escrow => continue,

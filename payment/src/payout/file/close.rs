@@ -13,7 +13,7 @@ use world::UnixMs;
 
 use super::export::Bounds;
 use super::import::LATE_REQUESTS_WITHIN;
-use super::mandated::{FileError, Held, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, LeftOut, MandatedPurses, Tally, unfinished};
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::purse::{Note, NoteKind, Purse};
 use crate::payout::settings::{Backend, DAY, without_unpayable_rest};
@@ -50,9 +50,9 @@ pub struct CloseOutlook {
     /// Orders that would be closed.
     pub due: Tally,
     /// Purses whose order the back end has accepted, or may have.
-    pub undecided: Held,
+    pub undecided: LeftOut,
     /// Purses whose order was rejected although it is within the maximum.
-    pub within_maximum: Held,
+    pub within_maximum: LeftOut,
     /// Purses that lack finance's signature, or that a payer has stopped.
     pub stopped: Held,
 }

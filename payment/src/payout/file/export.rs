@@ -13,7 +13,7 @@ use ticket::money::Fen;
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::mandated::{FileError, Held, HeldPurse, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, LeftOut, LeftOutPurse, MandatedPurses, Tally, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
 use crate::payout::purse::{ORDERS_MAX, Purse};
@@ -66,11 +66,11 @@ pub struct ExportOutlook {
     /// Open orders of earlier exports that a file of new orders leaves out.
     pub not_repeated: Tally,
     /// Purses whose users have no account. All of them are named.
-    pub without_account: Held,
+    pub without_account: LeftOut,
     /// Purses with an open order that a payer made.
-    pub with_payers: Held,
+    pub with_payers: LeftOut,
     /// Purses that lack finance's signature, that a payer has stopped, or that can hold no more orders.
-    pub stopped: Held,
+    pub stopped: LeftOut,
     /// Purses whose users are held. Their orders of earlier exports stay open, and are not repeated.
     pub held: Held,
 }
@@ -182,7 +182,7 @@ impl ExportOutlook {
                 let fen = unfinished(purse);
                 let order = purse.open_order().map(|(id, _)| id);
                 self.without_account.tally.add(fen);
-                return self.without_account.first.push(HeldPurse {
+                return self.without_account.first.push(LeftOutPurse {
                     user_id: purse.release.login,
                     order,
                     fen,

@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use super::mandated::{FileError, Held, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, LeftOut, MandatedPurses, Tally, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::purse::Purse;
 
@@ -16,7 +16,7 @@ pub struct LapseOutlook {
     /// The part of `due` whose users are held.
     pub held: Tally,
     /// Purses with an open order.
-    pub open: Held,
+    pub open: LeftOut,
     /// Purses that lack finance's signature, or that a payer has stopped.
     pub stopped: Held,
 }

@@ -79,7 +79,7 @@ impl Tally {
 
 /// A purse that a step leaves alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct HeldPurse {
+pub struct LeftOutPurse {
     pub user_id: Login,
     /// The open order, if there is one.
     pub order: Option<OrderId>,
@@ -89,13 +89,13 @@ pub struct HeldPurse {
 
 /// The purses that a step leaves alone for one reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Held {
+pub struct LeftOut {
     #[serde(flatten)]
     pub tally: Tally,
-    pub first: Vec<HeldPurse>,
+    pub first: Vec<LeftOutPurse>,
 }
 
-impl Held {
+impl LeftOut {
     pub(super) fn add(&mut self, purse: &Purse) {
         self.add_part(purse, unfinished(purse));
     }
@@ -105,7 +105,7 @@ impl Held {
         self.tally.add(fen);
         if self.first.len() < NAMED_MAX {
             let order = purse.open_order().map(|(id, _)| id);
-            self.first.push(HeldPurse { user_id: purse.release.login, order, fen });
+            self.first.push(LeftOutPurse { user_id: purse.release.login, order, fen });
         }
     }
 }

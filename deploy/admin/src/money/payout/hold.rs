@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, try_join_all};
 use http::Method;
 use kvsvr::api::Kv;
-use payment::payout::file::{Held, Tally};
+use payment::payout::file::{LeftOut, Tally};
 use payment::payout::id::PurseId;
 use payment::payout::purse::Purse;
 use payment::payout::purse::hold::{Hold, REASON_BYTES_MAX, Review};
@@ -78,7 +78,7 @@ pub struct HoldReport {
     pub without_purse: u64,
     pub owed: Tally,
     /// Purses with an open order, which a back end or a bank may have already.
-    pub open: Held,
+    pub open: LeftOut,
     pub paid: Tally,
     pub lapsed: Tally,
 }

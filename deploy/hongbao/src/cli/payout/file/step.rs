@@ -8,7 +8,7 @@ use admin::money::release::Treasury;
 use admin::money::users::shown;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use payment::payout::file::{Held, HeldPurse};
+use payment::payout::file::{LeftOut, LeftOutPurse};
 use shell::options::Place;
 use ticket::money::yuan;
 use world::text::grouped;
@@ -63,17 +63,17 @@ impl StepTarget {
 }
 
 /// Names the purses that are left out for one reason; empty if there are none.
-pub(super) fn left_out(held: &Held, why: &str) -> Vec<String> {
-    if held.tally.count == 0 {
+pub(super) fn left_out(purses: &LeftOut, why: &str) -> Vec<String> {
+    if purses.tally.count == 0 {
         return Vec::new();
     }
-    let show = |HeldPurse { user_id, order, fen }: &HeldPurse| {
+    let show = |LeftOutPurse { user_id, order, fen }: &LeftOutPurse| {
         let order = order.map(|id| format!(", order {id}")).unwrap_or_default();
         format!("  user {}: {} yuan{order}", shown(*user_id), yuan(fen.get()))
     };
-    let mut lines = vec![format!("left out: {}, {why}", users(held.tally))];
-    lines.extend(held.first.iter().take(SHOWN_MAX).map(show));
-    let more = held.tally.count.saturating_sub(SHOWN_MAX as u64);
+    let mut lines = vec![format!("left out: {}, {why}", users(purses.tally))];
+    lines.extend(purses.first.iter().take(SHOWN_MAX).map(show));
+    let more = purses.tally.count.saturating_sub(SHOWN_MAX as u64);
     lines.extend((more > 0).then(|| format!("  and {} more", grouped(more))));
     lines
 }
