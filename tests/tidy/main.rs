@@ -140,7 +140,7 @@ const PURE: &[&str] = &[
     "payment/plan/src/amend/rest.rs",
     "deploy/node/src/event/amend/switch",
     "payment/src/open/decide",
-    "payment/src/payout/payer/agenda.rs",
+    "payment/src/payout/payer/schedule.rs",
     "payment/src/payout/payer/decide",
     "payment/src/payout/user_limit",
     "payment/src/payout/payer/gate.rs",

@@ -1,10 +1,10 @@
 //! The payer: turns what purses owe into orders, and follows each order to the back end's final answer.
 //!
 //! ```text
-//!   survey    reads mandates and the books' lists of purses with work; holds the lease     -> agenda
+//!   survey    reads mandates and the books' lists of purses with work; holds the lease     -> schedule
 //!   prepare   reads purses, verifies their signatures, and stores new orders               -> jobs
 //!   attempt   asks the back end about an order, and sends it if it is absent               -> outcomes
-//!   book      stores final answers and notes, and schedules the next look                  -> agenda
+//!   book      stores final answers and notes, and schedules the next look                  -> schedule
 //! ```
 //! The four run side by side, so a slow order holds up no other. Everything in memory can be lost: the books
 //! and the back end know all that matters.
@@ -12,7 +12,6 @@
 //! Invariants: an order is stored before it is sent. Only the back end's final answer for an id concludes an
 //! order. Two payers at once send the same ids with the same contents, so the lease only guards the rate.
 
-mod agenda;
 mod allowance;
 mod attempt;
 mod book;
@@ -25,6 +24,7 @@ mod observe;
 mod pace;
 mod pick;
 mod prepare;
+mod schedule;
 mod shared;
 mod survey;
 

@@ -17,10 +17,10 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::agenda::{Lane, Memory};
 use super::allowance::Share;
 use super::daily_limit::{self, NoRoom};
 use super::pace::Pace;
+use super::schedule::{Lane, Memory};
 use super::shared::{Shared, State, Trusted};
 use crate::payout::file::close::absence;
 use crate::payout::postponement::Postponement;

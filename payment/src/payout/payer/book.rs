@@ -16,11 +16,11 @@ use kvsvr::api::KvError;
 use tokio::sync::mpsc;
 use world::mutant::{Mutant, armed};
 
-use super::agenda::Lane;
 use super::attempt::{Job, Outcome};
 use super::daily_limit;
 use super::gate::Blamed;
 use super::observe::{fails_alone, observe};
+use super::schedule::Lane;
 use super::shared::Shared;
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::postponement::Postponement;
@@ -110,7 +110,7 @@ async fn excuse(shared: &Shared, blamed: Vec<Blamed>) {
     let mut state = shared.state.lock();
     for Blamed { build, order, .. } in blamed {
         if let Some(build) = state.builds.get_mut(&build) {
-            build.agenda.wake(order.purse, shared.uptime());
+            build.schedule.wake(order.purse, shared.uptime());
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ticket::id::BuildId;
 use world::mutant::{Mutant, armed};
 
-use super::agenda::{End, Lane, Memory};
+use super::schedule::{End, Lane, Memory};
 use super::shared::{State, Trusted};
 use crate::payout::id::PurseId;
 
@@ -17,7 +17,7 @@ const TRIES_PER_REPEAT: usize = 16;
 /// Maximum number of purses of one lane of repeats that are handed out at once.
 const REPEATS_MAX: usize = 128;
 
-/// Purses of one build that its agenda has handed out.
+/// Purses of one build that its schedule has handed out.
 pub(super) struct Picked {
     pub trusted: Trusted,
     pub purses: Vec<(PurseId, Memory)>,
@@ -37,11 +37,11 @@ impl Picker {
     pub fn batch(&mut self, state: &mut State, build: BuildId, now: Duration, len: usize) -> Option<Picked> {
         let trusted = state.permit(build, now)?.clone();
         let is_halted = state.holds_back(&trusted);
-        let agenda = &mut state.builds.get_mut(&build)?.agenda;
+        let schedule = &mut state.builds.get_mut(&build)?.schedule;
         // The oldest are the neighbours of the orders that caused the halt.
         let untried = if is_halted { 0 } else { len.div_ceil(2) };
-        let mut purses = agenda.take(Lane::Untried, End::Newest, now, untried);
-        purses.extend(agenda.take(Lane::News, End::Oldest, now, len - purses.len()));
+        let mut purses = schedule.take(Lane::Untried, End::Newest, now, untried);
+        purses.extend(schedule.take(Lane::News, End::Oldest, now, len - purses.len()));
         self.first_tries = (self.first_tries + purses.len()).min(REPEATS_MAX * TRIES_PER_REPEAT);
 
         let is_contested = !state.gate.is_halted() && state.has_first_tries(now);
@@ -49,12 +49,12 @@ impl Picker {
             if is_halted && lane.has_failed() {
                 continue;
             }
-            let agenda = &mut state.builds.get_mut(&build)?.agenda;
-            let mut room = REPEATS_MAX.min(len.div_ceil(2)).saturating_sub(agenda.handed_out(lane));
+            let schedule = &mut state.builds.get_mut(&build)?.schedule;
+            let mut room = REPEATS_MAX.min(len.div_ceil(2)).saturating_sub(schedule.handed_out(lane));
             if is_contested {
                 room = room.min(self.first_tries / TRIES_PER_REPEAT);
             }
-            let repeats = agenda.take(lane, End::Oldest, now, room);
+            let repeats = schedule.take(lane, End::Oldest, now, room);
             self.first_tries = self.first_tries.saturating_sub(repeats.len() * TRIES_PER_REPEAT);
             purses.extend(repeats);
         }
@@ -78,14 +78,14 @@ impl Picker {
     }
 
     fn probe_from(&mut self, state: &mut State, lane: Lane, now: Duration) -> Option<Picked> {
-        let waiting = state.builds.iter().filter(|(_, build)| build.agenda.has_due(&[lane], now));
+        let waiting = state.builds.iter().filter(|(_, build)| build.schedule.has_due(&[lane], now));
         let permitted = waiting.filter_map(|(id, _)| state.permit(*id, now));
         let builds: Vec<&Trusted> = permitted.filter(|trusted| !trusted.is_late).collect();
         let round = self.probes.checked_div(builds.len())?;
         let trusted = builds[self.probes % builds.len()].clone();
         self.probes += 1;
         let end = if lane == Lane::Untried && round.is_multiple_of(2) { End::Newest } else { End::Oldest };
-        let purses = state.builds.get_mut(&trusted.terms.build)?.agenda.take(lane, end, now, 1);
+        let purses = state.builds.get_mut(&trusted.terms.build)?.schedule.take(lane, end, now, 1);
         Some(Picked { trusted, purses })
     }
 }

@@ -13,13 +13,13 @@ use tokio::sync::mpsc;
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::agenda::{Lane, Memory};
 use super::allowance::Share;
 use super::attempt::{Job, is_undecided};
 use super::book::WITHDRAW_AGAIN;
 use super::daily_limit::{self, NoRoom};
 use super::decide::{Policy, Step, next_step};
 use super::pick::{Picked, Picker};
+use super::schedule::{Lane, Memory};
 use super::shared::{Shared, Trusted};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::PurseId;
@@ -48,7 +48,7 @@ struct NewNote {
     pause: Duration,
 }
 
-/// Purses of one build that are handed out by its agenda, and what becomes of them.
+/// Purses of one build that are handed out by its schedule, and what becomes of them.
 struct Batch<'a> {
     shared: &'a Shared,
     trusted: Trusted,

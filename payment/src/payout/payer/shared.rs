@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use world::{Clock, NodeId, UnixMs};
 
-use super::agenda::{Agenda, Lane, Memory};
 use super::allowance::Allowance;
 use super::gate::Gate;
 use super::pace::Pace;
+use super::schedule::{Lane, Memory, Schedule};
 use crate::payout::id::PurseId;
 use crate::payout::mandate::Terms;
 use crate::payout::provider::Provider;
@@ -101,7 +101,7 @@ pub(super) struct Trusted {
 #[derive(Debug, Default)]
 pub(super) struct Build {
     pub trusted: Option<Trusted>,
-    pub agenda: Agenda,
+    pub schedule: Schedule,
     /// Reason why nobody of this build is paid.
     pub trouble: Option<String>,
     /// True if the payer cannot pay this build, but nobody waits for its money either.
@@ -154,14 +154,15 @@ impl State {
     }
 
     /// Returns the builds that are trusted and not paused.
-    pub fn running(&self) -> impl Iterator<Item = (&Trusted, &Agenda)> {
-        let trusted = self.builds.values().filter_map(|build| Some((build.trusted.as_ref()?, &build.agenda)));
+    pub fn running(&self) -> impl Iterator<Item = (&Trusted, &Schedule)> {
+        let trusted =
+            self.builds.values().filter_map(|build| Some((build.trusted.as_ref()?, &build.schedule)));
         trusted.filter(|(trusted, _)| !trusted.is_paused)
     }
 
     /// Returns true if a purse is due whose order has had no try.
     pub fn has_first_tries(&self, now: Duration) -> bool {
-        self.running().any(|(_, agenda)| agenda.has_due(&Lane::FIRST_TRIES, now))
+        self.running().any(|(_, schedule)| schedule.has_due(&Lane::FIRST_TRIES, now))
     }
 
     /// Notes the proof that the back end works.
@@ -242,10 +243,10 @@ impl Shared {
         terms.check_identity(self.parts.identity.as_deref())
     }
 
-    /// Returns a purse to its agenda, to be looked at again after `pause`, or only after news.
+    /// Returns a purse to its schedule, to be looked at again after `pause`, or only after news.
     pub fn give_back(&self, build: BuildId, id: PurseId, memory: Memory, pause: Option<Duration>) {
         if let Some(build) = self.state.lock().builds.get_mut(&build) {
-            build.agenda.give_back(id, memory, self.uptime(), pause);
+            build.schedule.give_back(id, memory, self.uptime(), pause);
         }
     }
 

@@ -11,8 +11,8 @@ use kvsvr::api::KvError;
 use ticket::id::BuildId;
 use world::UnixMs;
 
-use super::agenda::Lane;
 use super::lease::{LEASE_FOR, Seen};
+use super::schedule::Lane;
 use super::shared::{Shared, State, Trusted};
 use crate::payout::file::close::requests_end;
 use crate::payout::id::{DUE, PurseId};
@@ -90,7 +90,7 @@ async fn follow_date(shared: &Shared) {
         tokio::time::sleep(LOOK_EVERY).await;
         let leap = shared.parts.clock.now().since(date).saturating_sub(shared.uptime() - uptime);
         if leap >= LEAP_MIN {
-            shared.state.lock().builds.values_mut().for_each(|build| build.agenda.hasten(leap));
+            shared.state.lock().builds.values_mut().for_each(|build| build.schedule.hasten(leap));
         }
     }
 }
@@ -143,7 +143,7 @@ async fn read_mandates(shared: &Shared, restored: &BTreeSet<BuildId>) -> Result<
 
     let mut state = shared.state.lock();
     state.is_upgraded = is_upgraded;
-    // Its agenda stays, because its purses may be handed out.
+    // Its schedule stays, because its purses may be handed out.
     for (_, build) in state.builds.iter_mut().filter(|(id, _)| !verdicts.contains_key(id)) {
         build.trusted = None;
         build.trouble = None;
@@ -181,11 +181,11 @@ fn verify(shared: &Shared, mandate: &Mandate, is_restored: bool) -> Result<Trust
 }
 
 fn has_work(state: &State, now: Duration) -> bool {
-    state.running().any(|(trusted, agenda)| {
+    state.running().any(|(trusted, schedule)| {
         let may_repeat = trusted.is_late || state.gate.admits_failed(now);
-        agenda.has_handed_out()
-            || agenda.has_due(&[Lane::News, Lane::Untried, Lane::Undecided], now)
-            || (may_repeat && agenda.has_due(&Lane::FAILURES, now))
+        schedule.has_handed_out()
+            || schedule.has_due(&[Lane::News, Lane::Untried, Lane::Undecided], now)
+            || (may_repeat && schedule.has_due(&Lane::FAILURES, now))
     })
 }
 
@@ -213,7 +213,7 @@ async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError>
     let asked_at = shared.uptime();
     {
         let mut state = shared.state.lock();
-        if state.builds.values().all(|build| build.trusted.is_none() || build.agenda.is_empty()) {
+        if state.builds.values().all(|build| build.trusted.is_none() || build.schedule.is_empty()) {
             state.gate.open();
         }
         // Another payer's success ends these troubles, and the lease tells of it.
@@ -284,7 +284,7 @@ async fn follow_lists(shared: &Shared) {
     }
 }
 
-/// Adds a page of what is new in one group's list to the agenda.
+/// Adds a page of what is new in one group's list to the schedule.
 async fn read_list(
     shared: &Shared,
     build: BuildId,
@@ -296,7 +296,7 @@ async fn read_list(
         .lock()
         .builds
         .get(&build)
-        .map(|build| build.agenda.due(&Lane::FIRST_TRIES, shared.uptime(), DUE_MAX));
+        .map(|build| build.schedule.due(&Lane::FIRST_TRIES, shared.uptime(), DUE_MAX));
     if due.is_none_or(|due| DUE_MAX <= due) {
         return Ok(());
     }
@@ -312,7 +312,7 @@ async fn read_list(
         if is_rereading {
             build.reread_until = now;
         }
-        page.iter().filter_map(|(_, id)| PurseId::from_bytes(id)).for_each(|id| build.agenda.wake(id, now));
+        page.iter().filter_map(|(_, id)| PurseId::from_bytes(id)).for_each(|id| build.schedule.wake(id, now));
     }
     shared.news.notify_one();
     Ok(())

@@ -89,12 +89,12 @@ struct Queue {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Agenda {
+pub(super) struct Schedule {
     entries: BTreeMap<PurseId, Entry>,
     lanes: BTreeMap<Lane, Queue>,
 }
 
-impl Agenda {
+impl Schedule {
     fn queue(&mut self, lane: Lane) -> &mut Queue {
         self.lanes.entry(lane).or_default()
     }
@@ -105,9 +105,9 @@ impl Agenda {
             Some(Entry::HandedOut { has_news, .. }) => *has_news = true,
             Some(&mut Entry::Waiting { until, memory }) => {
                 self.queue(memory.lane).waiting.remove(&(until, id));
-                self.schedule(id, until.min(now), memory.woken(now));
+                self.set_due(id, until.min(now), memory.woken(now));
             }
-            None => self.schedule(id, now, Memory::default().woken(now)),
+            None => self.set_due(id, now, Memory::default().woken(now)),
         }
     }
 
@@ -117,12 +117,12 @@ impl Agenda {
             self.lanes.values_mut().flat_map(|queue| std::mem::take(&mut queue.waiting)).collect();
         for (until, id) in waiting {
             if let Some(&Entry::Waiting { memory, .. }) = self.entries.get(&id) {
-                self.schedule(id, until.saturating_sub(leap), memory);
+                self.set_due(id, until.saturating_sub(leap), memory);
             }
         }
     }
 
-    fn schedule(&mut self, id: PurseId, until: Duration, memory: Memory) {
+    fn set_due(&mut self, id: PurseId, until: Duration, memory: Memory) {
         let until = until.max(memory.not_before);
         self.entries.insert(id, Entry::Waiting { until, memory });
         self.queue(memory.lane).waiting.insert((until, id));
@@ -153,11 +153,11 @@ impl Agenda {
         if let Some(Entry::HandedOut { from, has_news }) = self.entries.remove(&id) {
             self.queue(from).handed_out -= 1;
             if has_news {
-                return self.schedule(id, now, memory.woken(now));
+                return self.set_due(id, now, memory.woken(now));
             }
         }
         if let Some(pause) = pause {
-            self.schedule(id, now.saturating_add(pause), memory);
+            self.set_due(id, now.saturating_add(pause), memory);
         }
     }
 
@@ -197,41 +197,41 @@ mod tests {
         PurseId::of(BuildId([1; 16]), &UserId(user).into())
     }
 
-    fn news(agenda: &mut Agenda, now: Duration) -> Vec<(PurseId, Memory)> {
-        agenda.take(Lane::News, End::Oldest, now, 9)
+    fn news(schedule: &mut Schedule, now: Duration) -> Vec<(PurseId, Memory)> {
+        schedule.take(Lane::News, End::Oldest, now, 9)
     }
 
     #[test]
     fn news_about_a_purse_that_is_handed_out_brings_it_back_once_it_is_returned() {
-        let mut agenda = Agenda::default();
-        agenda.wake(purse(1), SECOND);
-        assert_eq!(news(&mut agenda, SECOND).len(), 1);
-        agenda.wake(purse(1), SECOND);
-        assert_eq!(news(&mut agenda, SECOND), []);
-        agenda.give_back(purse(1), Memory::default(), SECOND, None);
-        assert_eq!(news(&mut agenda, SECOND).len(), 1);
-        agenda.give_back(purse(1), Memory::default(), SECOND, None);
-        assert!(agenda.is_empty());
-        assert!(!agenda.has_handed_out());
+        let mut schedule = Schedule::default();
+        schedule.wake(purse(1), SECOND);
+        assert_eq!(news(&mut schedule, SECOND).len(), 1);
+        schedule.wake(purse(1), SECOND);
+        assert_eq!(news(&mut schedule, SECOND), []);
+        schedule.give_back(purse(1), Memory::default(), SECOND, None);
+        assert_eq!(news(&mut schedule, SECOND).len(), 1);
+        schedule.give_back(purse(1), Memory::default(), SECOND, None);
+        assert!(schedule.is_empty());
+        assert!(!schedule.has_handed_out());
     }
 
     #[test]
     fn news_ends_a_pause_and_keeps_what_the_back_end_has_confirmed() {
-        let mut agenda = Agenda::default();
+        let mut schedule = Schedule::default();
         let memory = Memory { lane: Lane::Stuck, attempts: 5, final_orders: 2, ..Memory::default() };
-        agenda.give_back(purse(1), memory, SECOND, Some(60 * SECOND));
-        assert!(!agenda.has_due(&Lane::REPEATS, 2 * SECOND));
-        agenda.wake(purse(1), 2 * SECOND);
+        schedule.give_back(purse(1), memory, SECOND, Some(60 * SECOND));
+        assert!(!schedule.has_due(&Lane::REPEATS, 2 * SECOND));
+        schedule.wake(purse(1), 2 * SECOND);
         let kept = Memory { final_orders: 2, woken_at: 2 * SECOND, ..Memory::default() };
-        assert_eq!(news(&mut agenda, 2 * SECOND), [(purse(1), kept)]);
+        assert_eq!(news(&mut schedule, 2 * SECOND), [(purse(1), kept)]);
     }
 
     #[test]
     fn a_leap_of_the_date_counts_towards_a_pause() {
-        let mut agenda = Agenda::default();
-        agenda.give_back(purse(1), Memory::default(), SECOND, Some(600 * SECOND));
-        agenda.hasten(500 * SECOND);
-        assert_eq!(news(&mut agenda, 100 * SECOND), []);
-        assert_eq!(news(&mut agenda, 101 * SECOND).len(), 1);
+        let mut schedule = Schedule::default();
+        schedule.give_back(purse(1), Memory::default(), SECOND, Some(600 * SECOND));
+        schedule.hasten(500 * SECOND);
+        assert_eq!(news(&mut schedule, 100 * SECOND), []);
+        assert_eq!(news(&mut schedule, 101 * SECOND).len(), 1);
     }
 }
