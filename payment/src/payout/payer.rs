@@ -12,9 +12,9 @@
 //! Invariants: an order is stored before it is sent. Only the back end's final answer for an id concludes an
 //! order. Two payers at once send the same ids with the same contents, so the lease only guards the rate.
 
-mod allowance;
 mod attempt;
 mod book;
+mod budget;
 mod daily_limit;
 mod decide;
 mod gate;

@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::allowance::Share;
+use super::budget::Share;
 use super::daily_limit::{self, NoRoom};
 use super::pace::Pace;
 use super::schedule::{Lane, Memory};

@@ -86,7 +86,7 @@ async fn settle_share(shared: &Shared, job: &mut Job, outcome: &Outcome) {
     match job.share.take() {
         Some(share) if job.was_sent && (may_be_paid || armed(Mutant::RejectedSendsCount)) => {
             job.memory.counted_on = Some((number, share.day));
-            shared.allowance.lock().await.spend(share);
+            shared.budget.lock().await.spend(share);
             return;
         }
         unused => daily_limit::give_back(shared, unused).await,
@@ -94,7 +94,7 @@ async fn settle_share(shared: &Shared, job: &mut Job, outcome: &Outcome) {
     if matches!(outcome, Outcome::Answered(Answer::Refused(_)))
         && let Some((_, day)) = job.memory.counted_on.take_if(|(counted, _)| *counted == number)
     {
-        shared.allowance.lock().await.refund(day, job.transfer.amount.get());
+        shared.budget.lock().await.refund(day, job.transfer.amount.get());
     }
 }
 

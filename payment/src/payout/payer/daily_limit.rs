@@ -4,7 +4,7 @@
 
 use ticket::money::Fen;
 
-use super::allowance::Share;
+use super::budget::Share;
 use super::shared::Shared;
 use crate::payout::postponement::Postponement;
 use crate::payout::settings::{day_of, next_midnight};
@@ -21,18 +21,18 @@ pub(super) enum NoRoom {
 pub(super) async fn count(shared: &Shared, amount: Fen) -> Result<Option<Share>, NoRoom> {
     let parts = &shared.parts;
     let Some(limit) = parts.limits.daily else { return Ok(None) };
-    let mut allowance = shared.allowance.lock().await;
+    let mut budget = shared.budget.lock().await;
     let now = parts.clock.now();
-    allowance.turn_to(day_of(now));
-    let reserved = allowance.reserve(&*parts.kv, parts.node, amount.get(), limit, shared.uptime()).await;
+    budget.turn_to(day_of(now));
+    let reserved = budget.reserve(&*parts.kv, parts.node, amount.get(), limit, shared.uptime()).await;
     let lacking = reserved.map_err(|error| {
         tracing::warn!(%error, "the payer cannot count an order against the daily limit; retrying");
         NoRoom::Yet
     })?;
     if lacking == 0 {
-        return Ok(Some(allowance.take(amount.get())));
+        return Ok(Some(budget.take(amount.get())));
     }
-    if lacking <= allowance.under_way() {
+    if lacking <= budget.under_way() {
         return Err(NoRoom::Yet);
     }
     let reason = format!("the daily limit of {limit} yuan is reached; payouts go on at midnight in China");
@@ -43,8 +43,8 @@ pub(super) async fn count(shared: &Shared, amount: Fen) -> Result<Option<Share>,
 /// Gives back a share that was not used.
 pub(super) async fn give_back(shared: &Shared, share: Option<Share>) {
     if let Some(share) = share {
-        let mut allowance = shared.allowance.lock().await;
-        allowance.refund(share.day, share.fen);
-        allowance.spend(share);
+        let mut budget = shared.budget.lock().await;
+        budget.refund(share.day, share.fen);
+        budget.spend(share);
     }
 }

@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::allowance::Share;
 use super::attempt::{Job, is_undecided};
 use super::book::WITHDRAW_AGAIN;
+use super::budget::Share;
 use super::daily_limit::{self, NoRoom};
 use super::decide::{Policy, Step, next_step};
 use super::pick::{Picked, Picker};

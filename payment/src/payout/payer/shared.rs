@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use world::{Clock, NodeId, UnixMs};
 
-use super::allowance::Allowance;
+use super::budget::Budget;
 use super::gate::Gate;
 use super::pace::Pace;
 use super::schedule::{Lane, Memory, Schedule};
@@ -186,7 +186,7 @@ pub(super) struct Shared {
     started: Instant,
     pub state: Mutex<State>,
     /// Also keeps this payer's own writes of the lease from conflicting.
-    pub allowance: tokio::sync::Mutex<Allowance>,
+    pub budget: tokio::sync::Mutex<Budget>,
     /// Signals that purses may be due.
     pub news: Notify,
 }
@@ -212,7 +212,7 @@ impl Shared {
             counts: Counts::default(),
         };
         let state = Mutex::new(state);
-        Shared { parts, started: Instant::now(), state, allowance: Default::default(), news: Notify::new() }
+        Shared { parts, started: Instant::now(), state, budget: Default::default(), news: Notify::new() }
     }
 
     /// Returns the uptime by the timers that the payer sleeps on.
@@ -228,7 +228,7 @@ impl Shared {
     /// Forgets the work of an earlier run, whose purses and shares may still count as under way.
     pub async fn forget(&self) {
         self.state.lock().builds.clear();
-        *self.allowance.lock().await = Allowance::default();
+        *self.budget.lock().await = Budget::default();
     }
 
     /// Checks that this payer reaches the back end, and the account there, that the terms name.

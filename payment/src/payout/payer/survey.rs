@@ -208,7 +208,7 @@ fn wants_lease(state: &State, tenure: &Tenure, now: Duration) -> bool {
 
 async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError> {
     let parts = &shared.parts;
-    let mut only_writer = shared.allowance.lock().await;
+    let mut only_writer = shared.budget.lock().await;
     only_writer.return_surplus(&*parts.kv, parts.node, parts.limits.daily).await?;
     let asked_at = shared.uptime();
     {

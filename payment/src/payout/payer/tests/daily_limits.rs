@@ -3,7 +3,7 @@
 use world::Clock;
 
 use super::*;
-use crate::payout::payer::allowance::Allowance;
+use crate::payout::payer::budget::Budget;
 use crate::payout::payer::lease::Seen;
 use crate::payout::settings::{DAY, Settings};
 use crate::trace::standing::Standing;
@@ -238,7 +238,7 @@ async fn a_payer_that_has_lost_the_lease_reserves_nothing() {
     let seen = Seen::read(&till.kv, holder).await.expect("no faults here");
     assert!(seen.hold(&till.kv, holder, till.clock.now(), None).await.expect("no faults here"));
     for (node, lacking) in [(former, None), (holder, Some(0))] {
-        let reserved = Allowance::default().reserve(&till.kv, node, 100, Fen::new(100), DAY).await;
+        let reserved = Budget::default().reserve(&till.kv, node, 100, Fen::new(100), DAY).await;
         assert_eq!(reserved.ok(), lacking, "{node}");
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Share {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Allowance {
+pub(super) struct Budget {
     day: u64,
     unused: u64,
     /// Sum of the shares that have not been settled.
@@ -33,11 +33,11 @@ pub(super) struct Allowance {
     room: (u64, Duration),
 }
 
-impl Allowance {
+impl Budget {
     /// Forgets what was reserved for another day than this.
     pub fn turn_to(&mut self, day: u64) {
         if self.day != day {
-            *self = Allowance { day, ..Allowance::default() };
+            *self = Budget { day, ..Budget::default() };
         }
     }
 
