@@ -28,7 +28,7 @@ use world::rng::mix;
 use crate::exposures::Exposures;
 use crate::journal::Journal;
 use crate::pacing::{self, LastShare};
-use crate::period_claims::PeriodClaims;
+use crate::period_wins::PeriodWins;
 use crate::shake::{
     CLAIMING_RETRY_MS, Facts, Terms, consolation, is_eligible, phase, reached_limit, too_soon_ms,
 };
@@ -64,7 +64,7 @@ impl IssuerSnapshot {
     #[inline]
     fn show(&self, user: UserId, state: &UserState, ticket: &PendingTicket) -> WonPacket {
         let last_ticket = SealNumber::of(&ticket.sealed);
-        let history = TicketHistory { claims: state.claims, periods: state.periods, last_ticket };
+        let history = TicketHistory { wins: state.wins, periods: state.periods, last_ticket };
         let look = self.terms.looks.get(&ticket.batch);
         let kind = look.map(|look| look.kind);
         let page = look.and_then(|look| look.page.clone());
@@ -146,7 +146,7 @@ impl Issuer {
         let window = snapshot.event.slots.iter().find(|window| now < window.end_ms)?;
         let period = snapshot.terms.period_of(window.slot).unwrap_or_default();
         let allowance = participant.allowance_in(&snapshot.event.event, snapshot.terms.default_allowance);
-        snapshot.terms.chances(allowance, state.claims, &state.periods.within(period))
+        snapshot.terms.chances(allowance, state.wins, &state.periods.within(period))
     }
 
     /// Returns the ticket that this node would send to `user` again, unless its packet is among `opened`.
@@ -174,12 +174,10 @@ impl Issuer {
         let period = snapshot.terms.period_of(reached.slot).unwrap_or_default();
         let counted = match reached.kind {
             LimitKind::Event => {
-                return snapshot
-                    .users
-                    .with(user, |state, _| state.claims = state.claims.max(reached.packets));
+                return snapshot.users.with(user, |state, _| state.wins = state.wins.max(reached.packets));
             }
-            LimitKind::Day => PeriodClaims { period, in_slot: 0, on_day: reached.packets },
-            LimitKind::Slot => PeriodClaims { period, in_slot: reached.packets, on_day: 0 },
+            LimitKind::Day => PeriodWins { period, in_slot: 0, on_day: reached.packets },
+            LimitKind::Slot => PeriodWins { period, in_slot: reached.packets, on_day: 0 },
             // The next record may be another sponsor's.
             LimitKind::Sponsor => return,
         };
@@ -194,7 +192,7 @@ impl Issuer {
         let Some(snapshot) = self.snapshot() else { return };
         let own = opened.iter().filter(|listed| listed.packet.build_tag == snapshot.event.build.tag());
         let count = u32::try_from(own.count()).expect("a page is short");
-        snapshot.users.with(user, |state, _| state.claims = state.claims.max(count));
+        snapshot.users.with(user, |state, _| state.wins = state.wins.max(count));
     }
 
     fn answer(
@@ -253,7 +251,7 @@ impl Issuer {
             exposures: &snapshot.exposures,
             resources,
             since_last_ms: state.last_shake_ms.map(|last_ms| uptime_ms.saturating_sub(last_ms)),
-            claims: state.claims,
+            wins: state.wins,
             periods: state.periods,
             allowance: allowance.or(snapshot.terms.default_allowance),
             quota_open: quota(self.quota_level_ns.load(Ordering::Relaxed)).is_some()
@@ -270,7 +268,7 @@ impl Issuer {
         if is_eligible(&facts) && uptime_ms < self.permitted_until_ms.load(Ordering::Relaxed) {
             if let Some((range, index)) = take(snapshot, window, now) {
                 assert!(
-                    snapshot.terms.has_room(state.claims, &state.periods),
+                    snapshot.terms.has_room(state.wins, &state.periods),
                     "a packet beyond the user's limit"
                 );
                 // A lost race lets one extra packet through, which is harmless: the quota protects capacity,
@@ -307,7 +305,7 @@ impl Issuer {
         tracing::debug!(
             target: ISSUED, user = call.user.0, slot = slot.0, file = file.0, index, node, boot_epoch, counter
         );
-        state.claims += 1;
+        state.wins += 1;
         if call.snapshot.terms.period_of(slot).is_some() {
             state.periods.count_one();
         }

@@ -36,7 +36,7 @@ pub mod ownership;
 pub mod pacing;
 pub mod participants;
 pub mod past;
-pub mod period_claims;
+pub mod period_wins;
 pub mod records;
 pub mod seat;
 mod shake;

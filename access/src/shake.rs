@@ -34,7 +34,7 @@ use world::{NodeId, UnixMs};
 
 use crate::exposures::Exposures;
 use crate::pacing::Pace;
-use crate::period_claims::{Period, PeriodClaims};
+use crate::period_wins::{Period, PeriodWins};
 
 /// Kind, page and sponsor's name that apps show with a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,13 +110,13 @@ impl Terms {
     }
 
     /// Returns true if a user who has had these packets may have another one.
-    pub fn has_room(&self, claims: u32, periods: &PeriodClaims) -> bool {
-        claims < self.limits.event.unwrap_or(u32::MAX) && periods.has_room(&self.limits)
+    pub fn has_room(&self, wins: u32, periods: &PeriodWins) -> bool {
+        wins < self.limits.event.unwrap_or(u32::MAX) && periods.has_room(&self.limits)
     }
 
     /// Returns the chances of a user who has had these packets; `None` without any limit.
-    pub fn chances(&self, allowance: Option<u32>, claims: u32, periods: &PeriodClaims) -> Option<Chances> {
-        let had = PacketCounts { in_event: claims, on_day: periods.on_day, in_slot: periods.in_slot };
+    pub fn chances(&self, allowance: Option<u32>, wins: u32, periods: &PeriodWins) -> Option<Chances> {
+        let had = PacketCounts { in_event: wins, on_day: periods.on_day, in_slot: periods.in_slot };
         Chances::under(&self.limits, allowance, had)
     }
 
@@ -173,9 +173,9 @@ pub struct Facts<'a> {
     /// Time since this user's last shake, if the node remembers it.
     pub since_last_ms: Option<u64>,
     /// Packets that this user has had: the higher of the node's count and the user's history.
-    pub claims: u32,
+    pub wins: u32,
     /// Part of them in the running slot, and on its day.
-    pub periods: PeriodClaims,
+    pub periods: PeriodWins,
     /// The allowance in the user's token, or else the event's default.
     pub allowance: Option<u32>,
     pub quota_open: bool,
@@ -202,14 +202,14 @@ pub fn too_soon_ms(facts: &Facts<'_>) -> Option<u64> {
 /// Returns true if a shake that does not come too soon wins, provided that the node has a record.
 pub fn is_eligible(facts: &Facts<'_>) -> bool {
     facts.terms.rules.switches.packets
-        && facts.terms.has_room(facts.claims, &facts.periods)
-        && facts.claims < facts.allowance.unwrap_or(u32::MAX)
+        && facts.terms.has_room(facts.wins, &facts.periods)
+        && facts.wins < facts.allowance.unwrap_or(u32::MAX)
         && facts.quota_open
 }
 
 /// Returns the limit that keeps the user from winning, if any.
 pub fn reached_limit(facts: &Facts<'_>) -> Option<WinLimit> {
-    let chances = facts.terms.chances(facts.allowance, facts.claims, &facts.periods)?;
+    let chances = facts.terms.chances(facts.allowance, facts.wins, &facts.periods)?;
     (chances.left == 0).then_some(chances.limit)
 }
 
@@ -238,7 +238,7 @@ mod tests {
         let exposures = Exposures::new(node("a1"), &roster(&[]));
         let resources = 0;
         let since_last_ms = None;
-        let claims = 0;
+        let wins = 0;
         let quota_open = true;
         let draw = 0;
         let mut facts = Facts {
@@ -246,8 +246,8 @@ mod tests {
             exposures: &exposures,
             resources,
             since_last_ms,
-            claims,
-            periods: PeriodClaims::default(),
+            wins,
+            periods: PeriodWins::default(),
             allowance: None,
             quota_open,
             draw,
@@ -289,13 +289,13 @@ mod tests {
     proptest! {
         #[test]
         fn a_packet_needs_a_quota_and_a_user_below_the_limit(
-            since in proptest::option::of(0u64..400), claims in 0u32..6, quota_open: bool, draw: u64,
+            since in proptest::option::of(0u64..400), wins in 0u32..6, quota_open: bool, draw: u64,
             allowance in proptest::option::of(0u32..6),
         ) {
-            let has_room = claims < 3 && allowance.is_none_or(|allowance| claims < allowance);
+            let has_room = wins < 3 && allowance.is_none_or(|allowance| wins < allowance);
             let decided = decide(&[], |facts| {
                 facts.since_last_ms = since;
-                facts.claims = claims;
+                facts.wins = wins;
                 facts.quota_open = quota_open;
                 facts.draw = draw;
                 facts.allowance = allowance;

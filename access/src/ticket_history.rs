@@ -2,10 +2,10 @@
 //! without a remote call.
 //!
 //! ```text
-//!   0  version 3 | 1  claims u32 | 5  last ticket: node u16, boot epoch u32, counter u48 | 17  MAC 16    = 33 bytes
+//!   0  version 3 | 1  wins u32 | 5  last ticket: node u16, boot epoch u32, counter u48 | 17  MAC 16    = 33 bytes
 //!   MAC = LightMAC( keys of (event, build) ; bytes 0..17 | user u64 )
 //!
-//!   0  version 4 | 1  as above | 17  slot u16, day u16, claims in the slot u32, on the day u32 | 29  MAC 16 = 45 bytes
+//!   0  version 4 | 1  as above | 17  slot u16, day u16, wins in the slot u32, on the day u32 | 29  MAC 16 = 45 bytes
 //!   MAC = LightMAC( other keys of (event, build) ; bytes 0..29 | user u64 )
 //! ```
 //! Version 4 is for events that limit slots or days.
@@ -23,7 +23,7 @@ use ticket::id::{BuildId, SlotNo, UserId};
 use ticket::light_mac::LightMac;
 use ticket::seal::SealNumber;
 
-use crate::period_claims::{Period, PeriodClaims};
+use crate::period_wins::{Period, PeriodWins};
 
 const MAC_LEN: usize = 16;
 const USER_LEN: usize = 8;
@@ -36,8 +36,8 @@ const HISTORY_LEN_MAX: usize = BODY_WITH_PERIODS_LEN + MAC_LEN;
 /// Packets issued to a user, as the client carries it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TicketHistory {
-    pub claims: u32,
-    pub periods: PeriodClaims,
+    pub wins: u32,
+    pub periods: PeriodWins,
     pub last_ticket: SealNumber,
 }
 
@@ -64,11 +64,11 @@ impl HistorySealer {
     }
 
     pub fn seal(&self, user: UserId, history: &TicketHistory) -> String {
-        let has_periods = history.periods != PeriodClaims::default();
+        let has_periods = history.periods != PeriodWins::default();
         let body_len = if has_periods { BODY_WITH_PERIODS_LEN } else { BODY_LEN };
         let mut bytes = [0u8; HISTORY_LEN_MAX];
         bytes[0] = if has_periods { VERSION_WITH_PERIODS } else { VERSION };
-        bytes[1..5].copy_from_slice(&history.claims.to_be_bytes());
+        bytes[1..5].copy_from_slice(&history.wins.to_be_bytes());
         bytes[5..17].copy_from_slice(&history.last_ticket.to_nonce());
         bytes[17..19].copy_from_slice(&history.periods.period.slot.0.to_be_bytes());
         bytes[19..21].copy_from_slice(&history.periods.period.day.to_be_bytes());
@@ -92,7 +92,7 @@ impl HistorySealer {
             return None;
         }
         Some(TicketHistory {
-            claims: u32::from_be_bytes(field(body, 1)?),
+            wins: u32::from_be_bytes(field(body, 1)?),
             periods: read_periods(body).unwrap_or_default(),
             last_ticket: SealNumber::from_nonce(field(body, 5)?),
         })
@@ -118,10 +118,10 @@ fn message<const LEN: usize>(body: &[u8], user: UserId) -> [u8; LEN] {
 }
 
 /// Reads the counts of slot and day; `None` for a body of version 3, which ends before them.
-fn read_periods(body: &[u8]) -> Option<PeriodClaims> {
+fn read_periods(body: &[u8]) -> Option<PeriodWins> {
     let slot = SlotNo(u16::from_be_bytes(field(body, 17)?));
     let day = u16::from_be_bytes(field(body, 19)?);
-    Some(PeriodClaims {
+    Some(PeriodWins {
         period: Period { slot, day },
         in_slot: u32::from_be_bytes(field(body, 21)?),
         on_day: u32::from_be_bytes(field(body, 25)?),
@@ -142,12 +142,12 @@ mod tests {
 
     fn history() -> TicketHistory {
         let last_ticket = SealNumber { node: 258, boot_epoch: 7, counter: (1 << 48) - 2 };
-        TicketHistory { claims: 2, periods: PeriodClaims::default(), last_ticket }
+        TicketHistory { wins: 2, periods: PeriodWins::default(), last_ticket }
     }
 
     fn history_with_periods() -> TicketHistory {
         let period = Period { slot: SlotNo(5), day: 1 };
-        TicketHistory { periods: PeriodClaims { period, in_slot: 1, on_day: 2 }, ..history() }
+        TicketHistory { periods: PeriodWins { period, in_slot: 1, on_day: 2 }, ..history() }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //!
 //! A clean stop saves the last tickets, for users who lost an answer right before it:
 //! ```text
-//!   magic 8 | build 16 | user 8, claims 4, slot 2, batch 2, ticket 90 | ... | check 16
+//!   magic 8 | build 16 | user 8, wins 4, slot 2, batch 2, ticket 90 | ... | check 16
 //! ```
 //! Numbers are big-endian. The check is the beginning of BLAKE3 over everything before it.
 //!
@@ -27,7 +27,7 @@ use world::disk::Disk;
 use world::rng::mix;
 
 use crate::participants::Sketch;
-use crate::period_claims::PeriodClaims;
+use crate::period_wins::PeriodWins;
 use crate::ticket_history::TicketHistory;
 
 const FILE_NAME: &str = "last-tickets";
@@ -44,9 +44,9 @@ pub struct UserState {
     /// Uptime of the node at the last shake, in milliseconds; `None` before the first one.
     pub last_shake_ms: Option<u64>,
     /// Packets issued to the user, by this node or according to the ticket history.
-    pub claims: u32,
+    pub wins: u32,
     /// Part of them in the last slot in which the user shook, and on its day.
-    pub periods: PeriodClaims,
+    pub periods: PeriodWins,
     /// Boxed: few users have one, and it would make the table three times as large.
     pub pending: Option<Box<PendingTicket>>,
 }
@@ -64,11 +64,11 @@ impl UserState {
     /// Merges the ticket history that the user carries. It names the last ticket that was received.
     pub fn learn(&mut self, history: Option<&TicketHistory>) {
         if let Some(history) = history {
-            if self.claims < history.claims {
+            if self.wins < history.wins {
                 // The user has won elsewhere since, and may have opened this one there.
                 self.pending = None;
             }
-            self.claims = self.claims.max(history.claims);
+            self.wins = self.wins.max(history.wins);
             self.received(history.last_ticket);
         }
     }
@@ -223,7 +223,7 @@ fn encode(build: BuildId, users: &[(UserId, UserState)]) -> Vec<u8> {
     for (user, state) in users {
         let Some(ticket) = &state.pending else { continue };
         bytes.extend_from_slice(&user.0.to_be_bytes());
-        bytes.extend_from_slice(&state.claims.to_be_bytes());
+        bytes.extend_from_slice(&state.wins.to_be_bytes());
         bytes.extend_from_slice(&ticket.slot.0.to_be_bytes());
         bytes.extend_from_slice(&ticket.batch.0.to_be_bytes());
         bytes.extend_from_slice(&ticket.sealed);
@@ -245,7 +245,7 @@ fn decode(bytes: &[u8]) -> Option<(BuildId, Vec<(UserId, UserState)>)> {
 
 fn decode_row(row: &[u8]) -> Option<(UserId, UserState)> {
     let (user, rest) = row.split_first_chunk::<8>()?;
-    let (claims, rest) = rest.split_first_chunk::<4>()?;
+    let (wins, rest) = rest.split_first_chunk::<4>()?;
     let (slot, rest) = rest.split_first_chunk::<2>()?;
     let (batch, sealed) = rest.split_first_chunk::<2>()?;
     let ticket = PendingTicket {
@@ -253,11 +253,8 @@ fn decode_row(row: &[u8]) -> Option<(UserId, UserState)> {
         slot: SlotNo(u16::from_be_bytes(*slot)),
         batch: BatchId(u16::from_be_bytes(*batch)),
     };
-    let state = UserState {
-        claims: u32::from_be_bytes(*claims),
-        pending: Some(ticket.into()),
-        ..UserState::default()
-    };
+    let state =
+        UserState { wins: u32::from_be_bytes(*wins), pending: Some(ticket.into()), ..UserState::default() };
     Some((UserId(u64::from_be_bytes(*user)), state))
 }
 
@@ -295,30 +292,30 @@ mod tests {
     #[test]
     fn a_pending_ticket_is_dropped_once_its_user_has_won_elsewhere() {
         // The history lacks the pending ticket as long as that may not have been received.
-        for (claims, left) in [(1, Some(pending(9))), (2, Some(pending(9))), (3, None)] {
+        for (wins, left) in [(1, Some(pending(9))), (2, Some(pending(9))), (3, None)] {
             let history = TicketHistory {
-                claims,
-                periods: PeriodClaims::default(),
+                wins,
+                periods: PeriodWins::default(),
                 last_ticket: SealNumber::of(&pending(8).sealed),
             };
-            let mut state = UserState { claims: 2, pending: Some(pending(9)), ..UserState::default() };
+            let mut state = UserState { wins: 2, pending: Some(pending(9)), ..UserState::default() };
             state.learn(Some(&history));
-            assert_eq!((state.claims, state.pending), (claims.max(2), left), "{claims} claims");
+            assert_eq!((state.wins, state.pending), (wins.max(2), left), "{wins} wins");
         }
     }
 
     #[test]
     fn memory_stays_within_its_bound_and_keeps_the_recent_and_who_keeps_coming() {
         let users = UserStates::new(SHARDS * 20);
-        users.with(UserId(1), |state, _| state.claims = 3);
+        users.with(UserId(1), |state, _| state.wins = 3);
         for user in 1_000..100_000 {
-            users.with(UserId(user), |state, _| state.claims = 1);
-            assert_eq!(users.with(UserId(user), |state, _| state.claims), 1);
-            assert_eq!(users.with(UserId(1), |state, _| state.claims), 3, "after {user}");
+            users.with(UserId(user), |state, _| state.wins = 1);
+            assert_eq!(users.with(UserId(user), |state, _| state.wins), 1);
+            assert_eq!(users.with(UserId(1), |state, _| state.wins), 3, "after {user}");
         }
         assert!(count(&users) <= SHARDS * 20, "{} remembered", count(&users));
-        assert_eq!(users.with(UserId(99_990), |state, _| state.claims), 1);
-        assert_eq!(users.with(UserId(1_000), |state, _| state.claims), 0);
+        assert_eq!(users.with(UserId(99_990), |state, _| state.wins), 1);
+        assert_eq!(users.with(UserId(1_000), |state, _| state.wins), 0);
     }
 
     #[test]
@@ -326,8 +323,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("tempdir");
         let path = dir.path().join(FILE_NAME);
         let users = UserStates::new(1_000);
-        users.with(UserId(8), |state, _| state.claims = 1);
-        users.with(UserId(7), |state, _| (state.claims, state.pending) = (3, Some(pending(0xab))));
+        users.with(UserId(8), |state, _| state.wins = 1);
+        users.with(UserId(7), |state, _| (state.wins, state.pending) = (3, Some(pending(0xab))));
         users.save(&RealDisk, dir.path(), BUILD).expect("saved");
         let bytes = RealDisk.read(&path).expect("a file");
         let numbers = [0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 3, 0, 1, 0, 9];

@@ -131,7 +131,7 @@ fn bench_a_winning_shake_costs_less_than_ten_seals() {
     let file = FileNo(0);
     let issue = Issue { record: record(file, 0), slot, file, index: 0, issued_ms: clock.now() };
     let history =
-        TicketHistory { claims: 1, periods: Default::default(), last_ticket: SealNumber::from_nonce([0; _]) };
+        TicketHistory { wins: 1, periods: Default::default(), last_ticket: SealNumber::from_nonce([0; _]) };
     let seal = |user| u64::from(black_box(&snapshot.sealer.seal(UserId(user), black_box(&issue))).is_some());
     let sign = |user| u64::from(!black_box(snapshot.histories.seal(UserId(user), &history)).is_empty());
     let shakes = |users| shake(&issuer, users, clock.read());

@@ -15,26 +15,26 @@ pub struct Period {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PeriodClaims {
+pub struct PeriodWins {
     pub period: Period,
     pub in_slot: u32,
     pub on_day: u32,
 }
 
-impl PeriodClaims {
+impl PeriodWins {
     /// Returns the counts for `period`: the higher ones of these and `other`.
     #[must_use]
-    pub fn merged(self, other: PeriodClaims, period: Period) -> PeriodClaims {
+    pub fn merged(self, other: PeriodWins, period: Period) -> PeriodWins {
         let own = self.within(period);
         let other = other.within(period);
-        PeriodClaims { period, in_slot: own.in_slot.max(other.in_slot), on_day: own.on_day.max(other.on_day) }
+        PeriodWins { period, in_slot: own.in_slot.max(other.in_slot), on_day: own.on_day.max(other.on_day) }
     }
 
     /// Returns the part of these counts that is for `period`.
-    pub fn within(self, period: Period) -> PeriodClaims {
+    pub fn within(self, period: Period) -> PeriodWins {
         let in_slot = if self.period.slot == period.slot { self.in_slot } else { 0 };
         let on_day = if self.period.day == period.day { self.on_day } else { 0 };
-        PeriodClaims { period, in_slot, on_day }
+        PeriodWins { period, in_slot, on_day }
     }
 
     pub fn count_one(&mut self) {
@@ -51,20 +51,20 @@ impl PeriodClaims {
 mod tests {
     use super::*;
 
-    fn claims(slot: u16, day: u16, in_slot: u32, on_day: u32) -> PeriodClaims {
-        PeriodClaims { period: Period { slot: SlotNo(slot), day }, in_slot, on_day }
+    fn wins(slot: u16, day: u16, in_slot: u32, on_day: u32) -> PeriodWins {
+        PeriodWins { period: Period { slot: SlotNo(slot), day }, in_slot, on_day }
     }
 
     #[test]
     fn the_next_slot_keeps_the_count_of_its_day_and_the_next_day_keeps_nothing() {
-        for expected in [claims(1, 0, 2, 3), claims(2, 0, 0, 3), claims(3, 1, 0, 0)] {
-            assert_eq!(claims(1, 0, 2, 3).merged(PeriodClaims::default(), expected.period), expected);
+        for expected in [wins(1, 0, 2, 3), wins(2, 0, 0, 3), wins(3, 1, 0, 0)] {
+            assert_eq!(wins(1, 0, 2, 3).merged(PeriodWins::default(), expected.period), expected);
         }
     }
 
     #[test]
     fn the_higher_count_of_node_and_history_stands() {
-        let merged = claims(2, 0, 1, 1).merged(claims(1, 0, 4, 4), Period { slot: SlotNo(2), day: 0 });
-        assert_eq!(merged, claims(2, 0, 1, 4));
+        let merged = wins(2, 0, 1, 1).merged(wins(1, 0, 4, 4), Period { slot: SlotNo(2), day: 0 });
+        assert_eq!(merged, wins(2, 0, 1, 4));
     }
 }
