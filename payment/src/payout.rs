@@ -18,11 +18,13 @@ pub mod mandate;
 pub mod payer;
 pub mod postponement;
 pub mod provider;
-pub mod release;
+pub mod releaser;
 pub mod settings;
 pub mod store;
 pub mod user_limit;
 
+/// The path under which earlier versions document [`releaser`].
+pub use self::releaser as release;
 pub use crate::books::purse::{self, command, id, sums};
 
 #[cfg(test)]

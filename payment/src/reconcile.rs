@@ -24,7 +24,7 @@ mod plan;
 mod progress;
 mod ranked;
 pub mod recover;
-pub mod release;
+pub mod release_run;
 pub mod report;
 mod run;
 mod scan;

@@ -200,7 +200,7 @@ const BANS: &[Ban] = &[
     Ban {
         below: &["deploy/", "sim/"],
         except: &["deploy/admin/src/money/"],
-        words: &["reconcile::credit", "reconcile::release"],
+        words: &["reconcile::credit", "reconcile::release_run"],
         fix: "credit and release through admin::money, whose steps pass the gate",
     },
     Ban { below: PURE, except: &[], words: &["tokio::", "async fn"], fix: "a decision core does not wait" },

@@ -62,7 +62,7 @@ use super::plan::Tally;
 use crate::events::{self, Backlog};
 use crate::keyspace::{self, AccountKind};
 use crate::payout::log::{LogError, PayoutLog};
-use crate::payout::release::{Released, Releaser};
+use crate::payout::releaser::{Released, Releaser};
 use crate::reconcile::report::FindingKind;
 use crate::refund;
 use crate::row::Row;

@@ -9,7 +9,7 @@ use admin::money::gate::{self, Objection};
 use admin::money::release::{FollowOptions, ReleaseOptions, Treasury};
 use judge::oracles::i15_paid::Payouts;
 use kvsvr::api::Kv;
-use payment::payout::release::Released;
+use payment::payout::releaser::Released;
 use payment::payout::store;
 use payment::reconcile::{FindingKind, Report};
 use providers::wallet::embedded::Faults;

@@ -22,7 +22,7 @@ use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::id::OrderId;
 use crate::payout::mandate::{Mandate, Pause, mandate_key};
 use crate::payout::purse::{Note, NoteKind, OrderState, Purse};
-use crate::payout::release::Releaser;
+use crate::payout::releaser::Releaser;
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::store;
 use crate::payout::sums::Sums;

@@ -18,7 +18,7 @@ use super::marks::Spot;
 use super::outcome::{FollowError, Stop};
 use crate::books::Command;
 use crate::payout::id::PurseId;
-use crate::payout::release::{Obstacle, Released};
+use crate::payout::releaser::{Obstacle, Released};
 use crate::payout::store;
 use crate::reconcile::journals::claimant;
 use crate::reconcile::plan::{Difference, Tally};

@@ -8,7 +8,7 @@ use ticket::id::UserId;
 use ticket::money::Fen;
 
 use crate::payout::log::LogError;
-use crate::payout::release::{Obstacle, ReleaseError, Released};
+use crate::payout::releaser::{Obstacle, ReleaseError, Released};
 use crate::payout::store::StoreError;
 use crate::reconcile::ReconcileError;
 use crate::reconcile::plan::{Difference, Tally};

@@ -6,7 +6,7 @@ use ticket::id::{KeyId, PacketId};
 
 use crate::payout::id::OrderId;
 use crate::payout::log::LogError;
-use crate::payout::release::ReleaseError;
+use crate::payout::releaser::ReleaseError;
 use crate::payout::store::StoreError;
 use crate::reconcile::ReconcileError;
 use crate::reconcile::credit::CreditError;

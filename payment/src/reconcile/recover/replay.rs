@@ -20,7 +20,7 @@ use crate::payout::command::PurseCommand;
 use crate::payout::log::Entry;
 use crate::payout::purse::Purse;
 use crate::payout::purse::write_off::WriteOff;
-use crate::payout::release::{Released, Releaser};
+use crate::payout::releaser::{Released, Releaser};
 use crate::payout::store::{self, Purses};
 use crate::reconcile::Stage;
 use crate::reconcile::statement::StatedPayments;

@@ -21,7 +21,7 @@ use crate::limits::Limits;
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::log::PayoutLog;
 use crate::payout::purse::{Order, OrderState, Purse};
-use crate::payout::release::Releaser;
+use crate::payout::releaser::Releaser;
 use crate::payout::{settings, store};
 use crate::reconcile::statement::StatedPayments;
 use crate::restored::Restored;

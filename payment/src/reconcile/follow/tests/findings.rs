@@ -6,7 +6,7 @@ use super::*;
 use crate::books::Command;
 use crate::payout::command::PurseCommand;
 use crate::payout::purse::{Credit, Release};
-use crate::payout::release::Obstacle;
+use crate::payout::releaser::Obstacle;
 use crate::reconcile::Difference;
 use crate::reconcile::report::{Finding, FindingKind};
 

@@ -17,7 +17,7 @@
 //!
 //! Limits: a report lists about a million credited rows that are in no journal. Any beyond those are left.
 //!
-//! Not here: signing, the ceiling and users' limits (`payout::release`).
+//! Not here: signing, the ceiling and users' limits (`payout::releaser`).
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ use super::spill::{Sorted, Sorter, SpillError};
 use super::{ReconcileError, Report, Sources, Stage};
 use crate::payout::id::PurseId;
 use crate::payout::purse::CREDITS_MAX;
-use crate::payout::release::{Obstacle, ReleaseError, Released, Releaser};
+use crate::payout::releaser::{Obstacle, ReleaseError, Released, Releaser};
 use crate::payout::store;
 use crate::row::{Row, RowState};
 
