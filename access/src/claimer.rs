@@ -138,8 +138,8 @@ impl Returns {
                     self.waiting.drain(..std::mem::take(&mut self.inherited));
                 }
                 Err(error) => {
-                    let cure = "if the store keeps rejecting them, restart this node to skip them";
-                    return Err(format!("cannot return unissued packets to the store yet: {error}; {cure}"));
+                    let hint = "if the store keeps rejecting them, restart this node to skip them";
+                    return Err(format!("cannot return unissued packets to the store yet: {error}; {hint}"));
                 }
             }
         }

@@ -427,8 +427,8 @@ pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8], known: RangeInclusive
     let Head { format } = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     if !known.contains(&format) {
         let expected = known.map(|format| format.to_string()).collect::<Vec<_>>().join(" and ");
-        let cure = "use the version of hongbao that wrote it";
-        return Err(format!("its format is {format}, but this program reads {expected}: {cure}"));
+        let hint = "use the version of hongbao that wrote it";
+        return Err(format!("its format is {format}, but this program reads {expected}: {hint}"));
     }
     serde_json::from_slice(bytes).map_err(|error| error.to_string())
 }

@@ -228,8 +228,8 @@ fn check_header(bytes: &[u8], entry: &FileEntry, expected: u16) -> Result<Ticket
     }
     let version = u16_at(8);
     if version != expected {
-        let cure = "copy it again from another holder, or use the program that built it";
-        return Err(format!("it has version {version}, but version {expected} is needed: {cure}").into());
+        let hint = "copy it again from another holder, or use the program that built it";
+        return Err(format!("it has version {version}, but version {expected} is needed: {hint}").into());
     }
     let home = NodeId::from_u16(u16_at(42))
         .map_or_else(|| format!("number {}", u16_at(42)), |node| node.to_string());

@@ -286,8 +286,8 @@ pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) 
     let signature = world::text::normalized(&signature);
     let signature = std::str::from_utf8(&signature).ok().and_then(|text| text.trim_end().parse().ok());
     if signature.is_none_or(|signature: Signature| key.verify(T::DOMAIN, &bytes, &signature).is_err()) {
-        let cure = "copy it from the planning machine again, or name the right key";
-        return Err(FileError::new(path, format!("it is not signed by the key {key}: {cure}")));
+        let hint = "copy it from the planning machine again, or name the right key";
+        return Err(FileError::new(path, format!("it is not signed by the key {key}: {hint}")));
     }
     let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_CAMPAIGN;
     let document = from_json::<T>(&bytes, formats).map_err(|cause| format!("it cannot be read: {cause}"));

@@ -133,10 +133,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_yuan_is_refused_with_its_cure() {
-        let check = |text: &str, cure: &str| {
+    fn what_is_not_yuan_is_refused_with_its_hint() {
+        let check = |text: &str, hint: &str| {
             let error = Fen::parse_yuan(text).expect_err(text).to_string();
-            assert!(error.contains(cure), "{text:?}: {error}");
+            assert!(error.contains(hint), "{text:?}: {error}");
         };
         check("", "is empty");
         check("-1", "without + or -");

@@ -60,8 +60,8 @@ impl Signed for ResourceManifest {
 
     fn validate(&self) -> Result<(), String> {
         if let Some(file) = self.files.iter().find(|file| !is_plain(&file.name)) {
-            let cure = format!("use no hidden files, none of \" : \\, and at most {NAME_BYTES_MAX} bytes");
-            return Err(format!("{:?} is not a portable file name: {cure}", file.name));
+            let hint = format!("use no hidden files, none of \" : \\, and at most {NAME_BYTES_MAX} bytes");
+            return Err(format!("{:?} is not a portable file name: {hint}", file.name));
         }
         if let Some(file) = self.files.iter().find(|file| FILE_BYTES_MAX < file.size_bytes) {
             return Err(format!(
@@ -163,15 +163,15 @@ impl ResourceRecord {
             None => {}
         }
         if let Some((newest, rollout)) = self.versions.last_key_value().filter(|(last, _)| version < **last) {
-            let other_cure = format!(", or run `hongbao resource withdraw {newest}` if that was mistyped");
-            let other_cure = if rollout.since_ms == UnixMs(0) { other_cure.as_str() } else { "" };
-            return Err(format!("version {newest} already exists: use a higher number{other_cure}"));
+            let other_hint = format!(", or run `hongbao resource withdraw {newest}` if that was mistyped");
+            let other_hint = if rollout.since_ms == UnixMs(0) { other_hint.as_str() } else { "" };
+            return Err(format!("version {newest} already exists: use a higher number{other_hint}"));
         }
         if self.versions.len() == VERSIONS_MAX {
             let mut percents = self.versions.values().map(|rollout| rollout.percent);
             if percents.next() > Some(0) && percents.all(|percent| percent < 100) {
-                let cure = "roll a later one out to 100 percent first";
-                return Err(format!("the oldest of {VERSIONS_MAX} versions is still in use: {cure}"));
+                let hint = "roll a later one out to 100 percent first";
+                return Err(format!("the oldest of {VERSIONS_MAX} versions is still in use: {hint}"));
             }
             self.versions.pop_first();
         }
@@ -197,8 +197,8 @@ impl ResourceRecord {
         let Some(rollout) = self.versions.get(&version) else { return Ok(()) };
         // Apps know a version by its number: they would not download another one under the same.
         if rollout.since_ms != UnixMs(0) {
-            let cure = format!("roll it back with `hongbao resource rollout {version} --percent 0`");
-            return Err(format!("version {version} was rolled out, so apps may have it: {cure}"));
+            let hint = format!("roll it back with `hongbao resource rollout {version} --percent 0`");
+            return Err(format!("version {version} was rolled out, so apps may have it: {hint}"));
         }
         if let Some(newest) = self.versions.keys().next_back().filter(|newest| version < **newest) {
             return Err(format!("only the newest version can be withdrawn, which is {newest}"));

@@ -233,8 +233,8 @@ impl SessionRecord {
         self.users.extend(users.iter().map(|user| (*user, until)));
         self.tokens.extend(tokens.iter().map(|token| (*token, until)));
         if REVOKED_MAX < self.users.len() + self.tokens.len() {
-            let cure = "retire the key of all these sessions, or have the login service issue shorter ones";
-            return Err(format!("more than {REVOKED_MAX} users and tokens would be revoked: {cure}"));
+            let hint = "retire the key of all these sessions, or have the login service issue shorter ones";
+            return Err(format!("more than {REVOKED_MAX} users and tokens would be revoked: {hint}"));
         }
         Ok(())
     }

@@ -88,9 +88,9 @@ impl Apportionment {
         first_packet: u64,
         keys_before: u16,
     ) -> Result<(), BuildError> {
-        let cure = "raise seal.key_budget_yuan";
+        let hint = "raise seal.key_budget_yuan";
         let too_many =
-            || BuildError::Amend(format!("the event would use over {KEY_COUNT_MAX} data keys; {cure}"));
+            || BuildError::Amend(format!("the event would use over {KEY_COUNT_MAX} data keys; {hint}"));
         self.key_count = self.key_count.checked_add(keys_before).ok_or_else(too_many)?;
         for file in &mut self.files {
             file.no.0 += first_file.0;

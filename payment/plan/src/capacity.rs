@@ -365,10 +365,10 @@ fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), S
         let opens = slot.opens_per_s();
         let most = busy_ns / open_ns;
         let minutes = (slot.length_ms() * opens * open_ns).div_ceil(busy_ns * 60_000);
-        let cure = format!("let it last {minutes} minutes, or use nodes with more processors");
+        let hint = format!("let it last {minutes} minutes, or use nodes with more processors");
         format!(
             "slot {id} releases {opens} packets a second, but two zones of {GROUPS_MAX} storage nodes can open only \
-             {most}; {cure}"
+             {most}; {hint}"
         )
     });
     let too_fast: Vec<String> = too_fast.collect();

@@ -17,7 +17,7 @@ const FINDINGS_MAX: usize = 30;
 /// Maximum length of a message and of its fix, since both may quote the file.
 const SENTENCE_CHARACTERS_MAX: usize = 600;
 
-/// One finding about one line of an input file. `cure` says how to fix it.
+/// One finding about one line of an input file. `hint` says how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct PlanError {
     /// The file's name as the caller gave it, without its folders.
@@ -28,7 +28,8 @@ pub struct PlanError {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cell: Option<String>,
     pub message: String,
-    pub cure: String,
+    #[serde(rename = "cure")]
+    pub hint: String,
     /// The same in Chinese. JSON leaves it out, so that it does not depend on the locale.
     #[serde(skip)]
     pub chinese: Option<Translation>,
@@ -42,9 +43,9 @@ impl PlanError {
         file: impl Into<String>,
         line: usize,
         message: impl Into<String>,
-        cure: impl Into<String>,
+        hint: impl Into<String>,
     ) -> PlanError {
-        PlanError::at(file, Place::line(line), Fault::new(message, cure))
+        PlanError::at(file, Place::line(line), Fault::new(message, hint))
     }
 
     pub(crate) fn at(file: impl Into<String>, place: Place, fault: Fault) -> PlanError {
@@ -55,7 +56,7 @@ impl PlanError {
             line,
             cell,
             message: fault.message,
-            cure: fault.hint,
+            hint: fault.hint,
             chinese,
             table_len: 0,
         }
@@ -77,13 +78,13 @@ impl PlanError {
 
     /// Adds the same words in Chinese.
     #[must_use]
-    pub fn zh(self, message: impl Into<String>, cure: impl Into<String>) -> PlanError {
-        PlanError { chinese: Some(Translation { message: message.into(), hint: cure.into() }), ..self }
+    pub fn zh(self, message: impl Into<String>, hint: impl Into<String>) -> PlanError {
+        PlanError { chinese: Some(Translation { message: message.into(), hint: hint.into() }), ..self }
     }
 
     /// Returns the finding as one line. One without a translation stays in English.
     pub fn text(&self, language: Language) -> String {
-        let PlanError { file, line, message, cure, .. } = self;
+        let PlanError { file, line, message, hint, .. } = self;
         match (language, &self.chinese) {
             (Language::Chinese, Some(Translation { message, hint })) => {
                 let cell = self.cell.as_ref().map(|cell| format!("单元格 {cell}：")).unwrap_or_default();
@@ -91,7 +92,7 @@ impl PlanError {
             }
             _ => {
                 let cell = self.cell.as_ref().map(|cell| format!("cell {cell}: ")).unwrap_or_default();
-                format!("{file}:{line}: {cell}{message}; {cure}")
+                format!("{file}:{line}: {cell}{message}; {hint}")
             }
         }
     }
@@ -136,7 +137,7 @@ pub(crate) fn capped(mut findings: Vec<PlanError>) -> Vec<PlanError> {
     }
     for finding in &mut shown {
         let chinese = finding.chinese.iter_mut().flat_map(|words| [&mut words.message, &mut words.hint]);
-        for sentence in chinese.chain([&mut finding.message, &mut finding.cure]) {
+        for sentence in chinese.chain([&mut finding.message, &mut finding.hint]) {
             if let Some((end, _)) = sentence.char_indices().nth(SENTENCE_CHARACTERS_MAX) {
                 sentence.replace_range(end.., "…");
             }

@@ -54,8 +54,8 @@ impl InputFile {
         file
     }
 
-    pub fn note(&self, line: usize, message: impl Into<String>, cure: impl Into<String>) {
-        self.add(PlanError::new(&self.name, line, message, cure));
+    pub fn note(&self, line: usize, message: impl Into<String>, hint: impl Into<String>) {
+        self.add(PlanError::new(&self.name, line, message, hint));
     }
 
     fn add(&self, finding: PlanError) {
@@ -122,13 +122,13 @@ impl<'a> TableReader<'a> {
         self.find(key).map_or(self.line, |value| self.file.line_at(value.span().start))
     }
 
-    pub fn note(&self, line: usize, message: impl Display, cure: impl Into<String>) {
-        let finding = PlanError::new(&self.file.name, line, message.to_string(), cure);
+    pub fn note(&self, line: usize, message: impl Display, hint: impl Into<String>) {
+        let finding = PlanError::new(&self.file.name, line, message.to_string(), hint);
         self.file.add(finding.in_table(&self.title));
     }
 
-    pub fn wrong(&self, key: &str, message: impl Display, cure: impl Into<String>) {
-        self.note(self.line_of(key), format!("{key} {message}"), cure);
+    pub fn wrong(&self, key: &str, message: impl Display, hint: impl Into<String>) {
+        self.note(self.line_of(key), format!("{key} {message}"), hint);
     }
 
     /// Reads a field with `read`, which returns `None` if it is not `wanted`.
@@ -136,7 +136,7 @@ impl<'a> TableReader<'a> {
         &mut self,
         key: &str,
         need: Need,
-        (wanted, cure): (&str, &str),
+        (wanted, hint): (&str, &str),
         read: impl FnOnce(&'a DeValue<'a>) -> Option<T>,
     ) -> Option<T> {
         self.asked.insert(key.to_owned());
@@ -148,7 +148,7 @@ impl<'a> TableReader<'a> {
         };
         let found = read(value.get_ref());
         if found.is_none() {
-            self.wrong(key, format!("is {}, not {wanted}", type_of(value.get_ref())), cure);
+            self.wrong(key, format!("is {}, not {wanted}", type_of(value.get_ref())), hint);
         }
         found
     }
@@ -215,8 +215,8 @@ impl<'a> TableReader<'a> {
         let text = self.text(key, Need::Required)?;
         let shaped = text.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter));
         if text.is_empty() || text.len() > ID_BYTES_MAX || !shaped {
-            let cure = "use 1 to 64 letters, digits, `-`, `_` or `.`; a Chinese character counts as three";
-            self.wrong(key, format!("{text:?} is not an id"), cure);
+            let hint = "use 1 to 64 letters, digits, `-`, `_` or `.`; a Chinese character counts as three";
+            self.wrong(key, format!("{text:?} is not an id"), hint);
         }
         Some(text)
     }
@@ -277,8 +277,8 @@ impl<'a> TableReader<'a> {
         let is_known = |name: &str| self.asked.contains(name) || self.asked.contains(current_name(name));
         for name in self.table.keys().filter(|name| !is_known(name.get_ref())) {
             let known: Vec<&str> = self.asked.iter().map(String::as_str).collect();
-            let cure = format!("remove it, or use one of {}", known.join(", "));
-            self.note(self.file.line_at(name.span().start), unknown(name.get_ref()), cure);
+            let hint = format!("remove it, or use one of {}", known.join(", "));
+            self.note(self.file.line_at(name.span().start), unknown(name.get_ref()), hint);
         }
     }
 }

@@ -205,8 +205,8 @@ impl InstantFile {
     ) -> Result<InstantFile, FileError> {
         let io_error = |error: io::Error| FileError::new(path, error);
         let wrong = |how: &str| {
-            let cure = "copy it again from where it was built";
-            FileError::new(path, format!("it is not the list in the signed manifest: {how}; {cure}"))
+            let hint = "copy it again from where it was built";
+            FileError::new(path, format!("it is not the list in the signed manifest: {how}; {hint}"))
         };
         let file = disk.load(path).map_err(io_error)?;
         let size_bytes = file.len().map_err(io_error)?;

@@ -67,8 +67,8 @@ impl KeyAssigner {
         let budget = Fen::new(self.budget_fen);
         u16::try_from(given).map_err(|_| {
             let needed = format!("the event needs {given} data keys of {budget} yuan each");
-            let cure = "raise seal.key_budget_yuan";
-            BuildError::Placement(format!("{needed}, but the maximum is {KEY_COUNT_MAX}; {cure}"))
+            let hint = "raise seal.key_budget_yuan";
+            BuildError::Placement(format!("{needed}, but the maximum is {KEY_COUNT_MAX}; {hint}"))
         })
     }
 }

@@ -46,9 +46,9 @@ fn read(disk: &dyn Disk, path: &Path, script_name: &str, line: usize) -> Result<
     let name = path.display();
     let bytes = disk.read_at_most(path, PICTURE_BYTES_MAX as u64).map_err(|error| {
         let kibibytes = PICTURE_BYTES_MAX >> 10;
-        let cure =
+        let hint =
             format!("put a file of at most {kibibytes} KiB there; the path is relative to {script_name}");
-        PlanError::new(script_name, line, format!("cannot read the picture {name}: {error}"), cure).zh(
+        PlanError::new(script_name, line, format!("cannot read the picture {name}: {error}"), hint).zh(
             format!("无法读取图片 {name}：{error}"),
             format!("请填写相对于 {script_name} 的路径，文件不超过 {kibibytes} KiB"),
         )

@@ -84,8 +84,8 @@ fn large_haul(budget: &Budget, script: &Script, script_name: &str) -> Option<Pla
     let message = format!(
         "one user's {count} packets can add up to {sum} yuan, but Chinese law limits a prize to {max}"
     );
-    let cure = "lower claims_per_user or the largest amounts, unless that law does not apply";
-    let warning = PlanError::new(script_name, script.event.limits_line, message, cure);
+    let hint = "lower claims_per_user or the largest amounts, unless that law does not apply";
+    let warning = PlanError::new(script_name, script.event.limits_line, message, hint);
     Some(warning.zh(
         format!("一位用户的 {count} 个红包累计可达 {sum} 元，而最高奖依法不得超过 {max} 元"),
         "如适用该规定，请降低每人可领个数或最大金额",

@@ -132,7 +132,7 @@ pub(crate) fn parse(file: &InputFile) -> Script {
         let line = error.span().map_or(1, |span| file.line_at(span.start));
         let message = format!("not valid TOML: {}", error.message().replace('\n', " "));
         let text = file.text.lines().nth(line - 1).unwrap_or_default();
-        file.note(line, message, syntax_cure(error.message(), text));
+        file.note(line, message, syntax_hint(error.message(), text));
     }
     let mut script = Script::default();
     if file.text.trim().is_empty() {
@@ -165,7 +165,7 @@ pub(crate) fn parse(file: &InputFile) -> Script {
 }
 
 /// Returns the fix for a line that is not TOML.
-fn syntax_cure(error: &str, line: &str) -> &'static str {
+fn syntax_hint(error: &str, line: &str) -> &'static str {
     if line.contains(['“', '”']) {
         "replace the curly quotes “ and ” with straight ones: \""
     } else if error.contains("unquoted key") && !line.is_ascii() {
@@ -223,8 +223,8 @@ fn event(mut table: TableReader<'_>, event: &mut Event) -> Option<Calendar> {
     };
     let limit = event.packets_per_user_max;
     if limit > 0 && event.default_allowance > Some(limit) {
-        let cure = "lower it, or raise claims_per_user, which bounds every allowance";
-        table.wrong("default_allowance", format!("is above claims_per_user, which is {limit}"), cure);
+        let hint = "lower it, or raise claims_per_user, which bounds every allowance";
+        table.wrong("default_allowance", format!("is above claims_per_user, which is {limit}"), hint);
     }
     table.finish();
     calendar
@@ -245,7 +245,7 @@ fn slot(mut table: TableReader<'_>, calendar: Option<&Calendar>) -> Slot {
 fn time(table: &mut TableReader<'_>, key: &str, need: Need, calendar: Option<&Calendar>) -> Option<UnixMs> {
     let text = table.text(key, need)?;
     let instant = calendar?.instant(&text);
-    instant.map_err(|error| table.wrong(key, format!("{text:?} {}", error.message()), error.cure())).ok()
+    instant.map_err(|error| table.wrong(key, format!("{text:?} {}", error.message()), error.hint())).ok()
 }
 
 fn check_slots(file: &InputFile, slots: &[Slot]) {

@@ -61,7 +61,7 @@ impl TimeError {
         }
     }
 
-    pub fn cure(self) -> &'static str {
+    pub fn hint(self) -> &'static str {
         match self {
             TimeError::Unreadable => "write it like 2016-02-07T19:00:00",
             TimeError::NamedZone => {
@@ -73,6 +73,11 @@ impl TimeError {
             }
             TimeError::Before1970 => "correct the year",
         }
+    }
+
+    /// The former name of [`Self::hint`].
+    pub fn cure(self) -> &'static str {
+        self.hint()
     }
 }
 

@@ -108,7 +108,7 @@ impl Base {
         ];
         let changed = keys.into_iter().filter(|(is_same, ..)| !is_same);
         let mut problems: Vec<String> = changed
-            .map(|(_, key, cure)| format!("the script changes {key}, which is fixed: {cure}"))
+            .map(|(_, key, hint)| format!("the script changes {key}, which is fixed: {hint}"))
             .collect();
         for batch in &plan.budget.batches {
             let Some(funded) = self.manifest.batch(batch.id) else { continue };

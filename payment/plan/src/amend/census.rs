@@ -164,6 +164,6 @@ fn open(
         Ok(packet) => visit(&packet),
         Err(error) => failure = Some(error),
     });
-    let cure = "check the directory with `hongbao plan verify --full`";
-    failure.map_or(Ok(()), |error| Err(BuildError::Amend(format!("{}: {error}; {cure}", path.display()))))
+    let hint = "check the directory with `hongbao plan verify --full`";
+    failure.map_or(Ok(()), |error| Err(BuildError::Amend(format!("{}: {error}; {hint}", path.display()))))
 }

@@ -89,9 +89,9 @@ impl Lineup {
         }
         let open: Vec<SlotNo> = numbers.iter().flatten().copied().collect();
         if open.is_empty() && progress.open.is_empty() {
-            let cure = "add a slot to the script, or use `hongbao sponsor stop` for the running one";
+            let hint = "add a slot to the script, or use `hongbao sponsor stop` for the running one";
             return Err(BuildError::Amend(format!(
-                "every slot has begun, so nothing can be amended: {cure}"
+                "every slot has begun, so nothing can be amended: {hint}"
             )));
         }
 

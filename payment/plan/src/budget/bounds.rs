@@ -45,10 +45,10 @@ impl Order {
             ));
         }
         if max.get() > AMOUNT_FEN_MAX {
-            let cure = format!("use {} or less", Fen::new(AMOUNT_FEN_MAX));
+            let hint = format!("use {} or less", Fen::new(AMOUNT_FEN_MAX));
             faults.push((
                 Column::Max,
-                Fault::new(format!("max_yuan {max} is more than a packet can hold"), cure).zh(
+                Fault::new(format!("max_yuan {max} is more than a packet can hold"), hint).zh(
                     format!("最大金额 {max} 超过单个红包的上限"),
                     format!("请填 {} 或以下", Fen::new(AMOUNT_FEN_MAX)),
                 ),
@@ -143,8 +143,8 @@ impl Order {
         let most = product(count, max);
         if least > fen {
             let need = format!("{count} packets of at least {min} need {}", plain_yuan(least));
-            let cure = "lower count or min_yuan, or raise total_yuan";
-            return Some(Fault::new(format!("{need}, but total_yuan is {total}"), cure).zh(
+            let hint = "lower count or min_yuan, or raise total_yuan";
+            return Some(Fault::new(format!("{need}, but total_yuan is {total}"), hint).zh(
                 format!(
                     "{count} 个红包，每个至少 {min} 元，共需 {} 元，而总金额是 {total}",
                     plain_yuan(least)

@@ -79,7 +79,7 @@ fn the_queue_gets_no_more_partitions_than_a_cluster_accepts() {
 }
 
 #[test]
-fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_cure() {
+fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_hint() {
     let check = |users, packets: &[u64], words: &[&str]| {
         let refused = sized(users, packets).expect_err("too much");
         assert!(words.iter().all(|word| refused.contains(word)), "{refused}");

@@ -60,8 +60,8 @@ fn brand(mut table: TableReader<'_>, references: &mut References) -> Brand {
     let links = table.table("links", Need::Optional).map(|links| links.pairs());
     for (sponsor, link, line) in links.unwrap_or_default() {
         if !is_link(&link) {
-            let cure = "write it like \"https://example.com/offer\", without spaces or a user name";
-            table.note(line, format!("the link of sponsor {sponsor} is not an https address"), cure);
+            let hint = "write it like \"https://example.com/offer\", without spaces or a user name";
+            table.note(line, format!("the link of sponsor {sponsor} is not an https address"), hint);
         }
         if brand.links.insert(code::sponsor_id(&sponsor), link).is_some() {
             table.note(line, format!("sponsor {sponsor} has two links"), "remove one");

@@ -63,8 +63,8 @@ fn window(mut table: TableReader<'_>, script: &Script, calendar: Option<&Calenda
         let is_within = slot.start_ms <= start_ms && start_ms < end_ms && end_ms <= slot.end_ms;
         // A slot without times is a finding already.
         if !is_within && slot.start_ms < slot.end_ms {
-            let cure = format!("use times from the start to the end of the slot on line {}", slot.line);
-            table.note(line, format!("the window is not within slot {:?}", slot.id), cure);
+            let hint = format!("use times from the start to the end of the slot on line {}", slot.line);
+            table.note(line, format!("the window is not within slot {:?}", slot.id), hint);
         }
         Some(WindowEntry { slot: SlotNo(no), start_ms, end_ms, rules: rules? })
     });
@@ -87,13 +87,13 @@ fn rules(table: &TableReader<'_>, script: &Script) -> BTreeMap<String, String> {
             );
         }
         if sponsor_of(&key).is_some() {
-            let cure = "use `hongbao sponsor stop ID --slot SLOT` once the event is active";
-            table.note(line, "a script cannot stop a sponsor", cure);
+            let hint = "use `hongbao sponsor stop ID --slot SLOT` once the event is active";
+            table.note(line, "a script cannot stop a sponsor", hint);
         }
         let lowered = LimitKind::ALL.into_iter().find(|kind| kind.rule_key() == key);
         if let Some(kind) = lowered.filter(|kind| script.event.user_limits().of(*kind).is_none()) {
-            let cure = format!("add {} to [event]", kind.script_key());
-            table.note(line, format!("{key} lowers a limit that the event does not have"), cure);
+            let hint = format!("add {} to [event]", kind.script_key());
+            table.note(line, format!("{key} lowers a limit that the event does not have"), hint);
         }
         rules.insert(key, value);
     }

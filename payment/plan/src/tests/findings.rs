@@ -22,7 +22,7 @@ until = "2016-02-07T20:50:00"
 rules = { nothing_percent = 30, page_weight = { greeting = 5 }, shows = { logo = "video" } }
 "#;
 
-/// A change of the small budget, and the finding: old text => new text | line: message; cure.
+/// A change of the small budget, and the finding: old text => new text | line: message; hint.
 const OF_THE_BUDGET: &str = r#"
 700.33,0.10 => 69.99,0.10 | 2: 700 packets of at least 0.10 need 70.00, but total_yuan is 69.99; lower count
 700.33,0.10,5.00 => 700.33,0.10,1.00 | 2: 700 packets of at most 1.00 hold 700.00; raise count
@@ -138,7 +138,7 @@ fn check_each(file: &str, table: &str) {
         let old = old.replace("\\n", "\n");
         let new = new.replace("\\n", "\n");
         let (line, rest) = finding.split_once(": ").expect(case);
-        let (message, cure) = rest.rsplit_once("; ").expect(case);
+        let (message, hint) = rest.rsplit_once("; ").expect(case);
         let line: usize = line.parse().expect(case);
         let text = if file == "budget.csv" { BUDGET } else { script };
         assert!(text.contains(&old), "{old:?} is not in {file}");
@@ -156,7 +156,7 @@ fn check_each(file: &str, table: &str) {
         let hit = found.iter().any(|error| {
             (&*error.file, error.line) == (file, line)
                 && error.message.contains(message)
-                && error.cure.contains(cure)
+                && error.hint.contains(hint)
         });
         assert!(hit, "{case}: not in {file}\ngot:\n{found:?}");
     }
@@ -183,7 +183,7 @@ fn the_sample_event_has_no_findings() {
 }
 
 #[test]
-fn everything_wrong_with_a_budget_or_a_script_is_found_at_its_line_with_a_cure() {
+fn everything_wrong_with_a_budget_or_a_script_is_found_at_its_line_with_a_hint() {
     check_each("budget.csv", OF_THE_BUDGET);
     check_each("script.toml", OF_THE_SCRIPT);
     let header = BUDGET.lines().next().expect("a header");
@@ -409,7 +409,7 @@ fn no_key_or_column_is_forgotten_above() {
     let keys_of = |script: String| -> Vec<String> {
         let errors = parse(("b", BUDGET.into()), ("s", script.into())).expect_err("an unknown key");
         let error = errors.0.iter().find(|error| error.message.contains("unheard_of")).expect("a finding");
-        let keys = error.cure.rsplit_once("use one of ").expect("a list").1;
+        let keys = error.hint.rsplit_once("use one of ").expect("a list").1;
         keys.split(", ").map(str::to_owned).collect()
     };
     let names = SECTIONS.map(|header| header.trim_matches(['[', ']']));

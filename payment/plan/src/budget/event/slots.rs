@@ -223,7 +223,7 @@ fn as_shown(digits: &str, epoch: Epoch) -> Option<String> {
 }
 
 fn no_time(error: TimeError) -> Fault {
-    let fault = Fault::new(error.message(), error.cure());
+    let fault = Fault::new(error.message(), error.hint());
     match error {
         TimeError::Skipped | TimeError::Repeated => {
             fault.zh("正逢夏令时切换", "请写明时差，如 2027-03-28T02:30+01:00")
