@@ -8,7 +8,7 @@
 //! `docs/design/claims.md`.
 //!
 //! ```text
-//!   sequence of home a, in the order of its release
+//!   sequence of home a, in the order of its flow
 //!   |== issued ==|-- claimed --|.............. free ..............|
 //!                ^ due now     ^           ^
 //!                              |           due in one lead: a1 claims up to here
@@ -45,15 +45,15 @@ const LEAD_MS_MIN: u64 = 200;
 const LEAD_MS_MAX: u64 = 2_000;
 /// Claims per second that all nodes together may ask of the store.
 const CLAIMS_PER_S: u64 = 150;
-/// Minimum stock, as a time of release. In short slots, users take a lead's worth of records before the next
+/// Minimum stock, as a time of the flow. In short slots, users take a lead's worth of records before the next
 /// claim is written. The oracle of I14 allows each process two leads.
 const STOCK_MS_MIN: u64 = 2 * LEAD_MS_MIN;
-/// Stock, in round trips of release. One claim is in flight at a time and refills half of the stock, so the
-/// node can issue at twice the release rate and catch up.
+/// Stock, in round trips of the flow. One claim is in flight at a time and refills half of the stock, so the
+/// node can issue at twice the rate of the flow and catch up.
 const STOCK_ROUND_TRIPS: u64 = 4;
 /// Longest round trip that a node compensates for with larger claims. I14 assumes a node this responsive.
 const ROUND_TRIP_MS_MAX: u64 = 500;
-/// Maximum stock of a node that catches up, as a time of release: what the slowest store justifies anyway.
+/// Maximum stock of a node that catches up, as a time of the flow: what the slowest store justifies anyway.
 const CATCH_UP_STOCK_MS_MAX: u64 = STOCK_ROUND_TRIPS * ROUND_TRIP_MS_MAX;
 /// Longest round trip of a quick claim. With quick claims, the minimum stock lasts for five round trips.
 const QUICK_MS: u64 = 80;
@@ -224,7 +224,7 @@ impl Offer<'_> {
 }
 
 /// Returns a range of another sequence of the same home, if that is behind `largest` by more than a lead's part
-/// of the slot. Otherwise a small sponsor who joined late would win only when users ask for more than is released.
+/// of the slot. Otherwise a small sponsor who joined late would win only when users ask for more than is due.
 fn lagging(situation: &Situation<'_>, offers: &[Offer<'_>], largest: &Offer<'_>) -> Option<FreeRange> {
     let ours = &largest.file.entry;
     let is_sibling = |offer: &&Offer<'_>| {
@@ -275,7 +275,7 @@ fn head_start_ms(file: &HeldFile, from: u32, lead_ms: u64) -> u64 {
 /// Returns how many due records the node should hold; 0 without demand or a `reserve`.
 ///
 /// The target is the demand during the stock time. A new process starts lower and doubles with each claim.
-/// Together with the records that fall due later, it never exceeds what all nodes release in that time, unless
+/// Together with the records that fall due later, it never exceeds what becomes due at all nodes in that time, unless
 /// the node has to catch up.
 fn most(situation: &Situation<'_>, reserve: u64) -> u64 {
     if armed(Mutant::ClaimAllDue) {
@@ -284,7 +284,7 @@ fn most(situation: &Situation<'_>, reserve: u64) -> u64 {
     let end = situation.pace.end;
     let round_trip_ms = situation.round_trips.expected_ms();
     let stock_ms = situation.lead_ms.max(STOCK_MS_MIN).max(STOCK_ROUND_TRIPS * round_trip_ms);
-    let stock = release_in(situation, stock_ms).max(stock_to_catch_up(situation)).max(1);
+    let stock = due_in(situation, stock_ms).max(stock_to_catch_up(situation)).max(1);
     let first = (stock / FIRST_CLAIM_DIVISOR).max(1);
     let grown = first.saturating_mul(1 << situation.claims_made.min(32));
     // Nobody asks after the slot's end, which may have passed.
@@ -295,8 +295,8 @@ fn most(situation: &Situation<'_>, reserve: u64) -> u64 {
     demand.max(reserve).min(grown).min(stock.saturating_sub(u64::from(situation.ahead)).max(1))
 }
 
-/// Returns how many records all nodes release in `span_ms`, on average over the slot.
-fn release_in(situation: &Situation<'_>, span_ms: u64) -> u64 {
+/// Returns how many records become due at all nodes in `span_ms`, on average over the slot.
+fn due_in(situation: &Situation<'_>, span_ms: u64) -> u64 {
     let slot_ms = situation.pace.end.0 - situation.pace.start.0;
     part_of(situation.files.records, span_ms, slot_ms)
 }
@@ -313,7 +313,7 @@ fn stock_to_catch_up(situation: &Situation<'_>) -> u64 {
     let to_issue = free_by(situation, pace.end);
     let left_ms = pace.end.0.saturating_sub(now.0).max(1);
     let needed = part_of(to_issue, STOCK_ROUND_TRIPS * round_trips.expected_ms(), left_ms);
-    needed.min(release_in(situation, CATCH_UP_STOCK_MS_MAX))
+    needed.min(due_in(situation, CATCH_UP_STOCK_MS_MAX))
 }
 
 /// Returns how many free records of this node's files are due at `at`.
@@ -321,9 +321,9 @@ fn free_by(situation: &Situation<'_>, at: UnixMs) -> u64 {
     let share = situation.pace.share(at);
     let mut records = 0;
     for file in usable(situation) {
-        let released = share.of(file.sequence).saturating_sub(file.offset);
+        let due = share.of(file.sequence).saturating_sub(file.offset);
         for free in situation.claims.free(file.entry.no) {
-            records += u64::from(free.to.min(released).saturating_sub(free.place.from));
+            records += u64::from(free.to.min(due).saturating_sub(free.place.from));
         }
     }
     records

@@ -142,7 +142,7 @@ impl AccessNode {
             view_age_ms: status.viewed_at.map(|at| u64::try_from(age(at)).unwrap_or(u64::MAX)),
             knows_sessions: status.sessions.is_some(),
             slot,
-            releases: pace.is_some_and(|pace| pace.share(now) < Share::ALL),
+            is_flowing: pace.is_some_and(|pace| pace.share(now) < Share::ALL),
             slots: status.slots(),
             problems: status.problems.clone(),
             counters: self.issuer.counters.read(),

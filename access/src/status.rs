@@ -70,8 +70,9 @@ pub struct NodeStatus {
     /// True once the node has read the session keys.
     pub knows_sessions: bool,
     pub slot: Option<SlotNo>,
-    /// True while packets of that slot are still to be released.
-    pub releases: bool,
+    /// True while packets of that slot are still to become due.
+    #[serde(rename = "releases")]
+    pub is_flowing: bool,
     pub slots: BTreeMap<SlotNo, SlotStatus>,
     pub problems: Vec<String>,
     pub counters: CounterReadings,

@@ -194,7 +194,7 @@ impl Deployment {
         self.dirs[&node(name)].path()
     }
 
-    /// Activates the event after `steer` has changed it. A slot is released in its first 6 ms, without limits on users.
+    /// Activates the event after `steer` has changed it. A slot's packets become due in its first 6 ms, without limits on users.
     pub async fn activate(&self, steer: impl FnOnce(&mut EventRecord)) {
         let slots: Vec<(u64, u64)> =
             self.roster.slots.iter().map(|slot| (slot.start_ms.0, slot.end_ms.0)).collect();

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the story reads the evidence and changes nothing, so it cannot affect a verdict.
 
-use access::pacing::release_ms;
+use access::pacing::flow_ms;
 use node::event::activate::first_rules;
 use ticket::control::SlotWindow;
 use world::UnixMs;
@@ -51,6 +51,6 @@ fn band(slot: &SlotWindow) -> Band {
 
 fn release(slot: &Band, packets: u64) -> Release {
     let length_ms = slot.to_ms - slot.from_ms;
-    let finish_ms = slot.from_ms + release_ms(length_ms, length_ms, first_rules().finish_percent);
+    let finish_ms = slot.from_ms + flow_ms(length_ms, length_ms, first_rules().finish_percent);
     Release { time_ms: slot.from_ms..finish_ms, packets }
 }

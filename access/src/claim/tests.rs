@@ -285,7 +285,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claims_ms: &[u6
 
 #[test]
 fn a_crowd_that_comes_back_late_takes_what_is_due_and_a_lost_node_keeps_little() {
-    // Of 180 packets 1 % may be left, and what is released in 400 ms be held.
+    // Of 180 packets 1 % may be left, and what becomes due in 400 ms be held.
     let (left, held) = play(10_000, 60, 6_500..8_500, &[75]);
     assert!(left <= 1, "{left} left, {held} held");
     assert!(held <= 7, "{left} left, {held} held");
@@ -297,7 +297,7 @@ fn a_crowd_that_comes_back_late_takes_what_is_due_and_a_lost_node_keeps_little()
 
 #[test]
 fn one_node_empties_a_short_slot_after_a_long_outage() {
-    // Of 204 packets 2 % may be left, and what is released in 2 s be held.
+    // Of 204 packets 2 % may be left, and what becomes due in 2 s be held.
     for claims_ms in [[60, 90], [100, 100], [120, 180]] {
         let (left, held) = play(12_000, 68, 0..8_500, &claims_ms);
         assert!(left <= 4, "claims of {claims_ms:?} ms: {left} left, {held} held");
@@ -327,7 +327,7 @@ fn a_node_that_is_behind_holds_four_round_trips_of_the_rate_that_empties_the_slo
 }
 
 #[test]
-fn a_node_that_is_behind_holds_at_most_two_seconds_of_the_release() {
+fn a_node_that_is_behind_holds_at_most_two_seconds_of_the_flow() {
     assert_eq!(size_after(98_000, &[SLOW, SLOW]), 400);
 }
 
@@ -342,7 +342,7 @@ fn the_stock_grows_only_after_two_slow_claims_in_the_slot() {
 
 #[test]
 fn a_slow_store_is_made_up_for_with_larger_claims() {
-    // Of 300 packets in 10 s, 2 % may be left, and the release of four round trips be held.
+    // Of 300 packets in 10 s, 2 % may be left, and the flow of four round trips be held.
     for claim_ms in [250, 350, 500] {
         let (left, held) = play(10_000, 100, 0..0, &[claim_ms]);
         let most = 4 * claim_ms * 300 / 10_000;
@@ -477,7 +477,7 @@ proptest! {
 }
 
 #[test]
-fn a_small_late_sponsor_gets_its_share_when_users_ask_for_less_than_is_released() {
+fn a_small_late_sponsor_gets_its_share_when_users_ask_for_less_than_is_due() {
     let holders: &[&str] = &["a1", "b1", "c1"];
     let mut roster = roster(&[(0, holders, COUNT), (0, holders, COUNT / 1_000)]);
     roster.files[1].amendment = Some(AmendmentId([1; 8]));

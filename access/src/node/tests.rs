@@ -321,15 +321,15 @@ async fn the_last_good_rules_hold_and_end_in_time_while_no_others_can_be_read() 
 }
 
 #[tokio::test]
-async fn a_node_says_until_when_a_slot_releases_packets() {
+async fn a_node_says_until_when_a_slots_packets_become_due() {
     let (scene, _) = scene(&[(0, &["a1"], 4_000)], 0).await;
     scene.activate(|event| event.steering.rules.first = Rules::default()).await;
     let at = scene.start("a1");
     eventually("the slot runs", || at.status().slot == Some(SlotNo(0))).await;
-    for (percent, releases) in [(0, true), (85, true), (10, false)] {
+    for (percent, is_flowing) in [(0, true), (85, true), (10, false)] {
         scene.clock.advance(Duration::from_millis(SLOT_MS * percent / 100));
         let status = at.status();
-        assert_eq!((status.slot, status.releases), (Some(SlotNo(0)), releases), "{percent} % later");
+        assert_eq!((status.slot, status.is_flowing), (Some(SlotNo(0)), is_flowing), "{percent} % later");
     }
 }
 

@@ -1,14 +1,14 @@
-//! What a slot has released when, whatever was changed while it ran, and what a quota lets through.
+//! What is due in a slot when, whatever was changed while it ran, and what a quota lets through.
 
 use proptest::prelude::*;
 use ticket::control::EventState;
 use ticket::id::SlotNo;
-use ticket::steering::Released;
+use ticket::steering::DueShare;
 
 use super::*;
 use crate::testkit::event;
 
-/// Returns the even release of a slot of ten seconds.
+/// Returns the even flow of a slot of ten seconds.
 fn even() -> Pace {
     Pace::even(UnixMs(1_000), UnixMs(11_000))
 }
@@ -17,15 +17,15 @@ fn leg(from: u64, pace_percent: u32) -> Leg {
     Leg { from: UnixMs(from), pace_percent, finish_percent: 100 }
 }
 
-/// Checks how many of 400 records have been released when.
-fn check(pace: &Pace, releases: &[(u64, u32)]) {
-    for (now, want) in releases {
+/// Checks how many of 400 records are due when.
+fn check(pace: &Pace, expected: &[(u64, u32)]) {
+    for (now, want) in expected {
         assert_eq!(pace.share(UnixMs(*now)).of(400), *want, "at {now} of {pace:?}");
     }
 }
 
 #[test]
-fn an_even_release_is_in_proportion() {
+fn an_even_flow_is_in_proportion() {
     check(&even(), &[(0, 0), (1_000, 0), (1_001, 1), (6_000, 200), (11_000, 400), (u64::MAX, 400)]);
     let early = Pace { legs: vec![Leg { finish_percent: 90, ..leg(0, 100) }], ..even() };
     assert!(early.share(UnixMs(9_900)).of(400) < 400);
@@ -62,25 +62,24 @@ fn the_reserve_at_the_end_of_a_slot_stays_where_it_is() {
 }
 
 #[test]
-fn what_begins_late_is_released_by_the_reserve_or_in_half_of_what_is_left() {
+fn what_begins_late_is_due_by_the_reserve_or_in_half_of_what_is_left() {
     // A slot of 20 s with a reserve of 2 s; 3,636 ms before its end both are the same.
     let cases =
         [(20_000, 18_000), (14_000, 12_000), (3_636, 1_636), (3_000, 1_350), (1_000, 450), (1, 0), (0, 0)];
     for (left_ms, want_ms) in cases {
-        assert_eq!(release_ms(20_000, left_ms, 90), want_ms, "{left_ms} ms before the end");
+        assert_eq!(flow_ms(20_000, left_ms, 90), want_ms, "{left_ms} ms before the end");
     }
-    assert_eq!(release_ms(u64::MAX, u64::MAX, 100), u64::MAX);
+    assert_eq!(flow_ms(u64::MAX, u64::MAX, 100), u64::MAX);
 }
 
 #[test]
 fn an_event_says_from_when_and_how_fast() {
     let mut event = event(&[(1_000, 11_000)]);
     event.steering.rules.first.set("finish_percent", "100").expect("a rule");
-    let share = |event: &EventRecord, now| released(event, &event.slots[0], UnixMs(now)).of(400);
+    let share = |event: &EventRecord, now| due_share(event, &event.slots[0], UnixMs(now)).of(400);
     assert_eq!(share(&event, 6_000), 200);
     // Paused after a quarter, until 8,500.
-    event.steering.released =
-        vec![Released { slot: SlotNo(0), at_ms: UnixMs(3_500), share_ppb: BILLION / 4 }];
+    event.steering.due = vec![DueShare { slot: SlotNo(0), at_ms: UnixMs(3_500), share_ppb: BILLION / 4 }];
     event.state = EventState::Paused;
     event.steering.resumes_ms = Some(UnixMs(8_500));
     assert_eq!([3_500, 8_499, 8_500, 9_750, 11_000].map(|now| share(&event, now)), [100, 100, 100, 250, 400]);
@@ -117,7 +116,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn a_release_never_shrinks_and_never_exceeds_the_file(
+    fn a_flow_never_shrinks_and_never_exceeds_the_file(
         pace in pace(), count in any::<u32>(), a in 0u64..12_000_000, b in 0u64..12_000_000,
     ) {
         prop_assert!(pace.share(UnixMs(a.min(b))) <= pace.share(UnixMs(a.max(b))));
@@ -133,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn a_record_is_due_from_the_millisecond_on_at_which_the_release_reaches_it(
+    fn a_record_is_due_from_the_millisecond_on_at_which_the_flow_reaches_it(
         pace in pace(), count in 1u32..100_000, index: prop::sample::Index,
     ) {
         let index = u32::try_from(index.index(count as usize)).expect("below a u32");

@@ -84,7 +84,7 @@ impl SlotClaims {
         let claimed = Claimed { owner, to, at_ms, held, returned_from: None, counts: false };
         self.claims.entry(place).or_insert(claimed);
         if let Some(to) = self.free.remove(&place) {
-            self.release(place, to);
+            self.set_free(place, to);
         }
     }
 
@@ -96,14 +96,14 @@ impl SlotClaims {
             let to = claimed.to;
             let counts = claimed.counts;
             if counts {
-                self.release(place, to);
+                self.set_free(place, to);
             }
         }
     }
 
     /// Hands a range to the claim at its place, and frees what that claim leaves or returns. Without such a
     /// claim, the whole range is free.
-    fn release(&mut self, place: ClaimPlace, to: u32) {
+    fn set_free(&mut self, place: ClaimPlace, to: u32) {
         let mut ranges = vec![(place, to)];
         while let Some((place, to)) = ranges.pop() {
             if to <= place.from {

@@ -244,7 +244,7 @@ impl EventRecord {
     /// for the queue. So does a missed slot that is scheduled to run again.
     pub fn has_begun(&self, slot: SlotNo, now: UnixMs) -> bool {
         matches!(self.state, EventState::Closed | EventState::Ended)
-            || self.steering.released.iter().any(|released| released.slot == slot)
+            || self.steering.due.iter().any(|due| due.slot == slot)
             || self.slots.iter().any(|window| window.slot == slot && window.start_ms <= now)
     }
 

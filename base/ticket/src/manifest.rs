@@ -83,7 +83,7 @@ pub struct SlotEntry {
     pub start_ms: UnixMs,
     pub end_ms: UnixMs,
     pub count: u64,
-    /// Unused, but part of the format. Packets are always released evenly.
+    /// Unused, but part of the format. Packets always become due evenly.
     #[serde(default)]
     pub curve: [u32; 0],
 }

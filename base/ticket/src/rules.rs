@@ -47,9 +47,9 @@ pub const KEYS: [(&str, &str); 22] = [
         "exposures.PAGE",
         "the total number of views over all nodes since the event began, or none to use the plan",
     ),
-    ("finish_percent", "1 to 100: the percentage of the slot within which all packets are released"),
+    ("finish_percent", "1 to 100: the percentage of the slot within which all packets become due"),
     ("nothing_percent", "0 to 100: the percentage of losing shakes that show no page"),
-    ("pace_percent", "a number up to 10000: 100 is as planned, 0 releases nothing"),
+    ("pace_percent", "a number up to 10000: 100 is as planned, 0 stops the flow of packets"),
     ("page_weight.PAGE", "a number, or none to use the planned weight"),
     ("quota_per_s", "a number of packets per second for each node"),
     (
@@ -110,9 +110,9 @@ impl std::fmt::Display for Degrade {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rules {
-    /// Speed at which the rest of a slot is released: 100 is as planned, 0 stops it.
+    /// Speed at which the rest of a slot becomes due: 100 is as planned, 0 stops it.
     pub pace_percent: u32,
-    /// Percentage of the slot within which all packets are released, 1..=100. The remainder is a reserve for
+    /// Percentage of the slot within which all packets become due, 1..=100. The remainder is a reserve for
     /// late files and slow users.
     pub finish_percent: u32,
     pub quota_per_s: u32,

@@ -10,11 +10,11 @@ use crate::edition::AmendmentId;
 use crate::id::SlotNo;
 use crate::rules::RuleTimeline;
 
-/// Part of a slot that was released before its pace, its times or the event's state were changed.
+/// Part of a slot that was due before its pace, its times or the event's state were changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Released {
+pub struct DueShare {
     pub slot: SlotNo,
-    /// Time of the change. The rest is released from then on.
+    /// Time of the change. The rest becomes due from then on.
     pub at_ms: UnixMs,
     /// Part of the slot's packets, in billionths.
     pub share_ppb: u64,
@@ -61,9 +61,9 @@ pub struct Steering {
     pub rules: RuleTimeline,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resumes_ms: Option<UnixMs>,
-    /// Shares released before the last change, for the slots that had begun by then.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub released: Vec<Released>,
+    /// Shares that were due before the last change, for the slots that had begun by then.
+    #[serde(rename = "released", default, skip_serializing_if = "Vec::is_empty")]
+    pub due: Vec<DueShare>,
     /// Slots whose packets can be opened for longer than their current end implies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_ends: Vec<FormerEnd>,
@@ -107,7 +107,7 @@ mod tests {
         let mut steering = Steering {
             version: 2,
             resumes_ms: Some(UnixMs(40)),
-            released: vec![Released { slot: SlotNo(1), at_ms: UnixMs(30), share_ppb: 500_000_000 }],
+            due: vec![DueShare { slot: SlotNo(1), at_ms: UnixMs(30), share_ppb: 500_000_000 }],
             former_ends: vec![FormerEnd { slot: SlotNo(0), end_ms: UnixMs(20) }],
             operations: vec!["5a".to_owned()],
             restored_ms: Some(UnixMs(35)),

@@ -3,7 +3,7 @@
 //! ```text
 //!   busy     time that the nodes of two zones may be busy in a second, with one node each: 2 x 70 % of its processors
 //!   shakes   users / time between two shakes of a user
-//!   opens    packets of the fastest slot / time in which they are released: each is opened at once
+//!   opens    packets of the fastest slot / time in which they become due: each is opened at once
 //!   entries  one for each partition in a tick; fewer if opens are fewer, and more if entries are full
 //!   packet   open + settle + entry x entries / opens
 //!
@@ -140,8 +140,8 @@ impl SlotLoad {
     }
 
     fn opens_per_s(&self) -> u128 {
-        let released_ms = self.length_ms() * u128::from(Rules::default().finish_percent) / 100;
-        (u128::from(self.packets) * 1_000).div_ceil(released_ms.max(1))
+        let flow_ms = self.length_ms() * u128::from(Rules::default().finish_percent) / 100;
+        (u128::from(self.packets) * 1_000).div_ceil(flow_ms.max(1))
     }
 }
 
@@ -358,7 +358,7 @@ fn check_room(slots: &[SlotProposal], room: u64) -> Result<(), String> {
     ))
 }
 
-/// Checks that the most storage nodes, which are busy for `busy_ns`, can open what each slot releases.
+/// Checks that the most storage nodes, which are busy for `busy_ns`, can open what becomes due in each slot.
 fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), String> {
     let too_fast = slots.iter().filter(|slot| busy_ns < slot.opens_per_s() * open_ns).map(|slot| {
         let id = &slot.id;

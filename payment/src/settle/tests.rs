@@ -10,7 +10,7 @@ use ticket::keys::KeyList;
 use ticket::money::Fen;
 use ticket::open::OpenKeyring;
 use ticket::opening::Opening;
-use ticket::steering::Released;
+use ticket::steering::DueShare;
 use world::UnixMs;
 use world::clock::ManualClock;
 
@@ -188,7 +188,7 @@ async fn an_opening_does_not_wait_for_a_slot_that_ran_or_will_not() {
         if state == EventState::Open {
             // It was cut short by an outage, and is to run again.
             let slot = openings[0].slot;
-            event.steering.released = vec![Released { slot, at_ms: NOW, share_ppb: 1 }];
+            event.steering.due = vec![DueShare { slot, at_ms: NOW, share_ppb: 1 }];
         }
         let settler = settler_seeing(&scene, event);
         assert_eq!(settler.settle_once().await, Ok((1, 1)), "{state:?}");

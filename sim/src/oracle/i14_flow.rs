@@ -30,7 +30,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use access::pacing::release_ms;
+use access::pacing::flow_ms;
 use judge::oracles::i2_claims::ControlWrite;
 use ticket::manifest::FileEntry;
 use ticket::rules::Rules;
@@ -238,7 +238,7 @@ impl Slot {
             held: nodes.iter().map(held).collect(),
             from_ms,
             // The event's rules do not change.
-            finish_ms: from_ms + release_ms(length_ms, left_ms, Rules::default().finish_percent),
+            finish_ms: from_ms + flow_ms(length_ms, left_ms, Rules::default().finish_percent),
             epochs_ms,
             lead_ms,
         }

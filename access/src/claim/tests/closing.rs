@@ -10,8 +10,8 @@ use super::*;
 
 const NODES: [&str; 3] = ["a1", "b1", "c1"];
 const SLOT_MS: u64 = 10_000;
-/// Time at which the whole slot is released.
-const RELEASED_MS: u64 = 9_000;
+/// Time at which the whole slot is due.
+const ALL_DUE_MS: u64 = 9_000;
 const TICK_MS: usize = 10;
 const USERS: usize = 6;
 const SEEDS: u64 = 200;
@@ -158,10 +158,10 @@ impl Claimer {
 
 #[derive(Debug, Default)]
 struct Outcome {
-    /// The release of 2 seconds.
+    /// The flow of 2 seconds.
     stock_max: u32,
     held_max: u32,
-    /// Shakes after the last release while more than that stock was free, and those of them that lost.
+    /// Shakes after the last packet became due while more than that stock was free, and those of them that lost.
     shakes: u32,
     lost: u32,
 }
@@ -192,7 +192,7 @@ fn play_stalled_slot(seed: u64) -> Outcome {
             let open_at_ms = if stall.contains(&now_ms) { stall.end } else { now_ms };
             *next_ms =
                 if has_won { open_at_ms + chance.write_ms(asked == leader) } else { now_ms + pause_ms };
-            if now_ms >= START + RELEASED_MS && slot.free() > outcome.stock_max {
+            if now_ms >= START + ALL_DUE_MS && slot.free() > outcome.stock_max {
                 outcome.shakes += 1;
                 outcome.lost += u32::from(!has_won);
             }

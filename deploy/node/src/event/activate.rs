@@ -25,7 +25,7 @@ use ticket::id::BuildId;
 use ticket::keys::KeyList;
 use ticket::manifest::{Manifest, SlotEntry, WindowEntry};
 use ticket::rules::{RuleTimeline, Rules};
-use ticket::steering::{Released, Steering};
+use ticket::steering::{DueShare, Steering};
 use world::{Clock, UnixMs};
 
 use crate::context::AdminContext;
@@ -129,7 +129,7 @@ pub fn first_rules() -> Rules {
 }
 
 /// Returns the event with its first rules, and what the plan lays down for parts of its slots. What is left
-/// of a slot that runs already is released from now on.
+/// of a slot that runs already becomes due from now on.
 fn with_rules(
     record: &EventRecord,
     slots: &[SlotEntry],
@@ -137,11 +137,11 @@ fn with_rules(
     now: UnixMs,
 ) -> Result<EventRecord> {
     let started = record.running(now).filter(|window| window.start_ms < now).into_iter();
-    let released = started.map(|window| Released { slot: window.slot, at_ms: now, share_ppb: 0 }).collect();
+    let due = started.map(|window| DueShare { slot: window.slot, at_ms: now, share_ppb: 0 }).collect();
     let first = RuleTimeline { first: first_rules(), then: Vec::new() };
     let rules = with_windows(first, record, slots, windows, now);
     let rules = rules.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))?;
-    let steering = Steering { rules, released, ..Steering::default() };
+    let steering = Steering { rules, due, ..Steering::default() };
     Ok(EventRecord { steering, ..record.clone() })
 }
 

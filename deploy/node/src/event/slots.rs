@@ -120,7 +120,7 @@ mod tests {
         ClaimPlace, ClaimRecord, EVENT_KEY, EventState, FORMAT, ReturnRecord, boot_key, encode,
     };
     use ticket::id::{BuildId, FileNo};
-    use ticket::steering::Released;
+    use ticket::steering::DueShare;
     use world::{Epoch, UnixMs, ZoneId};
 
     use super::*;
@@ -263,7 +263,7 @@ mod tests {
         let request =
             EventRequest::new(&event, Step::MoveSlot { slot: "s".to_owned(), start_ms: UnixMs(500) });
         let taken = record::take(&store.0, node("a1"), &request, |_| Ok(roster()), UnixMs(450)).await;
-        let released = Released { slot: SlotNo(0), at_ms: UnixMs(450), share_ppb: 200_000_000 };
-        assert_eq!(taken.expect("moved").0.steering.released, [released]);
+        let due = DueShare { slot: SlotNo(0), at_ms: UnixMs(450), share_ppb: 200_000_000 };
+        assert_eq!(taken.expect("moved").0.steering.due, [due]);
     }
 }

@@ -1,12 +1,12 @@
 //! Decides how an operator's step changes a running event. Pure.
 //!
-//! Invariants: a change applies from now on. Released packets stay released, and the rest neither bursts out
+//! Invariants: a change applies from now on. Packets that are due stay due, and the rest neither bursts out
 //! nor stalls. A ticket can be opened for as long as it could when it was issued. `ended` is final.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use access::pacing::{Pace, released};
+use access::pacing::{Pace, due_share};
 use admin::api::Step;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::text::{local_time, nearest};
@@ -15,7 +15,7 @@ use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use ticket::rules::{KEYS, RuleError, page_of, value_text};
-use ticket::steering::{FormerEnd, Released};
+use ticket::steering::{DueShare, FormerEnd};
 use ticket::user_limits::LimitKind;
 use world::UnixMs;
 
@@ -63,7 +63,7 @@ pub fn after(
             window.start_ms = *start_ms;
             window.end_ms = start_ms.plus(length);
             if let Some(slot) = missed {
-                note_released(&mut next, Released { slot, at_ms: now, share_ppb: claimed_ppb });
+                note_due(&mut next, DueShare { slot, at_ms: now, share_ppb: claimed_ppb });
             }
         }
         Step::ExtendSlot { slot, end_ms } => {
@@ -91,7 +91,7 @@ pub fn after(
     next.slots.sort_by_key(|window| window.start_ms);
     check_apart(next.slots.iter().filter(|window| now < window.end_ms), &record.timezone)?;
     keep_former_ends(record, &mut next);
-    keep_released(record, &mut next, now);
+    keep_due(record, &mut next, now);
     Ok(next)
 }
 
@@ -375,21 +375,21 @@ fn keep_former_ends(record: &EventRecord, next: &mut EventRecord) {
     }
 }
 
-/// Notes how much of the running slot is out, if what is left will be released in another way.
-fn keep_released(record: &EventRecord, next: &mut EventRecord, now: UnixMs) {
+/// Notes how much of the running slot is out, if what is left will become due in another way.
+fn keep_due(record: &EventRecord, next: &mut EventRecord, now: UnixMs) {
     let Some(window) = record.running(now).filter(|_| next != record) else { return };
     let Some(then) = next.slots.iter().find(|then| then.slot == window.slot) else { return };
     let goes_on = record.issues(now) && next.issues(now);
     if goes_on && Pace::new(record, window) == Pace::new(next, then) {
         return;
     }
-    let share_ppb = released(record, window, now).ppb();
-    note_released(next, Released { slot: window.slot, at_ms: now, share_ppb });
+    let share_ppb = due_share(record, window, now).ppb();
+    note_due(next, DueShare { slot: window.slot, at_ms: now, share_ppb });
 }
 
-fn note_released(event: &mut EventRecord, released: Released) {
-    event.steering.released.retain(|earlier| earlier.slot != released.slot);
-    event.steering.released.push(released);
+fn note_due(event: &mut EventRecord, due: DueShare) {
+    event.steering.due.retain(|earlier| earlier.slot != due.slot);
+    event.steering.due.push(due);
 }
 
 /// Describes each difference between two versions of an event, from `now` on.

@@ -174,7 +174,7 @@ fn write_zones(page: &mut Page, zones: &Judgements) {
 fn write_packets(page: &mut Page, access: &NodeStatus) {
     let slots = || access.slots.iter();
     let help = "1 if a slot is running and still has packets to release.";
-    page.figure("hongbao_slot_running", help, u8::from(access.releases));
+    page.figure("hongbao_slot_running", help, u8::from(access.is_flowing));
     let issued = slots().map(|(slot, at)| (slot, at.issued));
     page.by("slot", "hongbao_packets_issued_total", "Packets issued to users.", issued);
     let held = slots().map(|(slot, at)| (slot, at.held));

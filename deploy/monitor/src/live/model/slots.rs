@@ -1,4 +1,4 @@
-//! Counts the packets that each slot has given, and sets them against the slot's planned release.
+//! Counts the packets that each slot has given, and sets them against the slot's planned flow.
 //!
 //! Every process counts what it has issued, and that is cheap to ask. But a process that ended before the
 //! observer saw it cannot be asked. The claims cover all processes, but are costly to read. So the count is
@@ -23,7 +23,7 @@ const PLAN_SEGMENTS: u64 = 40;
 const TRACE_POINTS_MAX: u64 = 120;
 /// Time after which every node that answers has reported again.
 const ALL_REPORTED_AFTER: Duration = Duration::from_secs(3);
-/// Time that released packets take to reach users and to be reported.
+/// Time that due packets take to reach users and to be reported.
 const DELAY_MS: u64 = 5_000;
 /// Share of a slot's packets that may be overdue before it counts as behind.
 const BEHIND_PERCENT: u64 = 10;
@@ -47,11 +47,11 @@ pub struct SlotView {
     pub start_ms: UnixMs,
     pub end_ms: UnixMs,
     pub planned: u64,
-    /// Packets that are released by now.
+    /// Packets that are due by now.
     pub due: u64,
     pub given: u64,
     pub is_behind: bool,
-    /// Packets released over time, under the rules that are in force or scheduled.
+    /// Packets due over time, under the rules that are in force or scheduled.
     pub plan: Vec<Point>,
     /// Packets given over time, since the observer started.
     pub trace: Vec<Point>,
@@ -174,7 +174,7 @@ impl Tally {
             let planned = roster.slots.iter().find(|entry| entry.slot == window.slot)?.count;
             let tally = self.slots.get(&window.slot);
             let given = tally.map_or(0, SlotTally::given).min(planned);
-            let due_at = |at: UnixMs| released(event, window, planned, at);
+            let due_at = |at: UnixMs| due_packets(event, window, planned, at);
             let state = state(event, window, now);
             let done = given + tally.map_or(0, SlotTally::withheld);
             let overdue = due_at(UnixMs(now.0.saturating_sub(DELAY_MS))).saturating_sub(done);
@@ -218,13 +218,13 @@ fn state(event: &EventRecord, window: &SlotWindow, now: UnixMs) -> SlotState {
     }
 }
 
-/// Returns the number of packets that are released at a time. The event's record keeps only the share that
-/// was released at its last change, so the release before that is drawn as even.
-fn released(event: &EventRecord, window: &SlotWindow, planned: u64, at: UnixMs) -> u64 {
+/// Returns the number of packets that are due at a time. The event's record keeps only the share that
+/// was due at its last change, so the flow before that is drawn as even.
+fn due_packets(event: &EventRecord, window: &SlotWindow, planned: u64, at: UnixMs) -> u64 {
     let at = at.min(window.end_ms);
-    let share = pacing::released(event, window, at);
+    let share = pacing::due_share(event, window, at);
     let packets = u128::from(planned) * u128::from(share.ppb()) / u128::from(Share::ALL.ppb());
-    let change = event.steering.released.iter().find(|released| released.slot == window.slot);
+    let change = event.steering.due.iter().find(|due| due.slot == window.slot);
     let changed_ms = change.map_or(window.start_ms, |change| change.at_ms.min(window.end_ms));
     let mut span_ms = changed_ms.0.saturating_sub(window.start_ms.0);
     if share == Share::ALL {

@@ -10,7 +10,7 @@ use ticket::control::{self, FORMAT};
 use ticket::id::{BatchId, SlotNo};
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
-use ticket::steering::Released;
+use ticket::steering::DueShare;
 use world::{Epoch, GroupId};
 
 use super::*;
@@ -18,7 +18,7 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 const BUILD: BuildId = BuildId([1; 16]);
 const ALL: [&str; 3] = ["a1", "b1", "c1"];
-/// The slot runs from 0 to 100 s, and releases its 900 packets within the first 90 s.
+/// The slot runs from 0 to 100 s, and its 900 packets become due within the first 90 s.
 const SLOT_MS: u64 = 100_000;
 const PLANNED: u64 = 900;
 
@@ -366,7 +366,7 @@ fn the_planned_curve_follows_a_change_of_pace() {
     };
     assert_eq!([0, 45_000, 90_000, SLOT_MS].map(|at_ms| packets_at(&scene, at_ms)), [0, 450, 900, 900]);
     let steering = &mut scene.records.event.as_mut().expect("an event").steering;
-    steering.released = vec![Released { slot: SlotNo(0), at_ms: UnixMs(45_000), share_ppb: 500_000_000 }];
+    steering.due = vec![DueShare { slot: SlotNo(0), at_ms: UnixMs(45_000), share_ppb: 500_000_000 }];
     steering.rules.first.pace_percent = 0;
     scene.pass(1, &ALL);
     assert_eq!([0, 22_500, 45_000, SLOT_MS].map(|at_ms| packets_at(&scene, at_ms)), [0, 225, 450, 450]);
