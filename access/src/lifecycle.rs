@@ -14,7 +14,7 @@
 //! final, because refunds depend on it. A past event can only be closed anew, or ended.
 //!
 //! This module does not check who approved a change. Nor does it check slots and rules (crate `node`), which
-//! later releases may extend.
+//! later versions may extend.
 
 use std::error::Error;
 
@@ -47,7 +47,7 @@ impl std::fmt::Display for Change {
     }
 }
 
-/// The checked part of the event's record. Do not add fields: later releases must replay old logs
+/// The checked part of the event's record. Do not add fields: later versions must replay old logs
 /// identically.
 #[derive(Deserialize)]
 struct Part {

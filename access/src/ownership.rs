@@ -11,7 +11,7 @@
 //!   expose   changes the node's counts of page views and their sum, if its counts are unchanged
 //! ```
 //! Invariant: in a running group, only this procedure changes these records, and the state machine encodes
-//! them. Members of different releases apply the same log. So every release must interpret these records, and
+//! them. Members of different versions apply the same log. So every version must interpret these records, and
 //! a zone's record, exactly as this one does.
 //!
 //! The crate `node` checks that a command comes from the node that it names. `ticket::claims` resolves
@@ -264,7 +264,7 @@ fn expose(
     })
 }
 
-/// Returns the key of the record that a change of this build's event replaces. Logs of earlier releases have
+/// Returns the key of the record that a change of this build's event replaces. Logs of earlier versions have
 /// no past events, so their changes all go to the active one.
 fn event_key(state: &dyn State, build: BuildId) -> String {
     let past = past_key(build);

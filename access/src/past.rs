@@ -13,7 +13,7 @@ use crate::mirror::Records;
 use crate::records::{self, RecordError, Versioned};
 
 /// Returns every build whose event began in this cluster, the newest first, with the event's record. An event
-/// that an earlier release replaced has none.
+/// that an earlier version replaced has none.
 pub async fn builds(kv: &dyn Kv) -> Result<Vec<(BuildId, Option<EventRecord>)>, RecordError> {
     let events = records::events(kv).await?.into_iter().rev();
     let mut builds: Vec<_> = events.map(|event| (event.record.build, Some(event.record))).collect();

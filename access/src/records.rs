@@ -70,7 +70,7 @@ pub async fn event(kv: &dyn Kv) -> Result<Option<Versioned<EventRecord>>, Record
     get(kv, EVENT_KEY).await
 }
 
-/// Reads the event of `build`, whether it is the active one or a past one. An event that an earlier release
+/// Reads the event of `build`, whether it is the active one or a past one. An event that an earlier version
 /// replaced has no record.
 pub async fn event_of(kv: &dyn Kv, build: BuildId) -> Result<Option<Versioned<EventRecord>>, RecordError> {
     // In this order, an event that is replaced between the two reads is still found.
@@ -310,7 +310,7 @@ pub async fn execute(kv: &dyn Kv, node: NodeId, build: BuildId, step: Step) -> R
         .map_err(|error| KvError::Unknown(format!("the answer cannot be read: {error}")))
 }
 
-/// Stores a node's endorsement of a journal key under `record_key`. A voter of release 0.1.0 denies that. The
+/// Stores a node's endorsement of a journal key under `record_key`. A voter of version 0.1.0 denies that. The
 /// node then issues packets all the same, and treasurers have to accept them before they are paid.
 pub(crate) async fn endorse(kv: &dyn Kv, record_key: &str) -> Result<(), KvError> {
     match bounded(kv.put(record_key.as_bytes(), b"")).await {

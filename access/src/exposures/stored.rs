@@ -1,6 +1,6 @@
 //! Reads and writes the stored counts of exposures.
 //!
-//! An event has a sum, to which nodes add by a command. If it was activated while a node ran release 0.1.0, it has
+//! An event has a sum, to which nodes add by a command. If it was activated while a node ran version 0.1.0, it has
 //! instead one record that all nodes replace.
 //!
 //! Invariant: an event keeps the form with which it was activated.

@@ -19,7 +19,7 @@ enum Voters {
     /// The nearest one never answers a request that waits.
     NearestStalled,
     /// They do not know requests for changes.
-    OfFirstRelease,
+    OfFirstVersion,
 }
 
 /// A store that counts the reads which only its leader can answer.
@@ -40,7 +40,7 @@ impl Kv for Counted {
         self.at_leader.fetch_add(u32::from(when == Answering::AtOnce), Ordering::Relaxed);
         match (self.voters, when) {
             (Voters::NearestStalled, Answering::OnChange) => std::future::pending().await,
-            (Voters::OfFirstRelease, _) => Ok(None),
+            (Voters::OfFirstVersion, _) => Ok(None),
             _ => self.kv.changes(keys, after, when).await,
         }
     }
@@ -132,7 +132,7 @@ async fn a_node_follows_its_records_without_asking_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_or_old_voter_delays_no_change_by_a_second() {
-    for voters in [Voters::NearestStalled, Voters::OfFirstRelease] {
+    for voters in [Voters::NearestStalled, Voters::OfFirstVersion] {
         let scene = Scene::new(voters).await;
         for _ in 0..5 {
             scene.follows().await;

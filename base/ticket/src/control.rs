@@ -397,7 +397,7 @@ pub struct ReturnRecord {
     pub withheld: u64,
 }
 
-/// Returns true for a count that records leave out, so that earlier releases store the same bytes.
+/// Returns true for a count that records leave out, so that earlier versions store the same bytes.
 pub fn is_zero(count: &u64) -> bool {
     *count == 0
 }

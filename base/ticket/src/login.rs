@@ -186,7 +186,7 @@ impl From<IssuerSettings> for Issuer {
     fn from(settings: IssuerSettings) -> Issuer {
         let read_by = (&settings.issuer, &settings.audiences, &settings.user_claim, &settings.user_prefix);
         let mut text = serde_json::to_vec(&read_by).expect("texts are plain data");
-        // Appended, so that an issuer without one has the same tag in every release.
+        // Appended, so that an issuer without one has the same tag in every version.
         text.extend_from_slice(settings.allowance_claim.as_deref().unwrap_or_default().as_bytes());
         let digest = Digest::of(&text);
         let tag = u64::from_be_bytes(*digest.0.first_chunk().expect("8 of 32 bytes"));

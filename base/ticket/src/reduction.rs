@@ -1,7 +1,7 @@
 //! Finds the changes of an amendment that take something from users.
 //!
 //! It reads only the changes that a manifest stores, whose wording is frozen (`term`). So it also judges the
-//! amendments of earlier releases, and needs no earlier edition.
+//! amendments of earlier versions, and needs no earlier edition.
 //!
 //! Invariant: packets that only move between slots or sponsors are no reduction. A change whose effect a program
 //! cannot judge, such as new conditions, counts as one.

@@ -9,7 +9,7 @@
 //! ```
 //! `keys` holds single Ed25519 keys. Their JSON Web Tokens name the cluster in `aud` and the user in `sub`.
 //! Every other login service is listed under `"issuers":{"name":{…}}` (see `login`). A record with issuers
-//! has format 2, so that an older release cannot drop them by rewriting the record. For the same reason, a record
+//! has format 2, so that an older version cannot drop them by rewriting the record. For the same reason, a record
 //! with an `allowance_claim` or a `login_url` has format 3.
 //!
 //! Invariants: there is always at least one key or issuer. An issuer has exactly one user claim, and at most one

@@ -87,7 +87,7 @@ pub struct Overview {
     pub amounts: Vec<AmountRange>,
     /// In the order of the manifest's `consolations`.
     pub pages: Vec<PageRow>,
-    /// Budget and script; `None` if they have the syntax of an earlier release.
+    /// Budget and script; `None` if they have the syntax of an earlier version.
     plan: Option<Plan>,
 }
 

@@ -1,7 +1,7 @@
 //! Sampling from a random stream with results that are fixed for ever.
 //!
 //! Invariant: the result is a function of the stream's words alone, or an audit could not repeat a
-//! build. So nothing here uses a library's distributions (they may change between releases) or the
+//! build. So nothing here uses a library's distributions (they may change between versions) or the
 //! platform's logarithm (it differs in the last bit): only integers and what IEEE 754 fixes exactly.
 //!
 //! Urns are sampled by inversion from the mode of the hypergeometric distribution. Splitting in proportion

@@ -12,7 +12,7 @@
 //!  16 adjust    switch 8 | fen 8 | tag 4 | batch 2     the batch's deposit after this switch of the plan
 //! ```
 //! The first byte also identifies the format. A command whose encoding changes gets a new number, unless no
-//! release reads the logs with the old encoding (docs/design/money.md). Openings and rows have their own
+//! version reads the logs with the old encoding (docs/design/money.md). Openings and rows have their own
 //! format numbers. Those with a user name enter no log until every node can read them (`names`).
 //!
 //! Invariant: a command decodes exactly as it was written, or fails to decode.

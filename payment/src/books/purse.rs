@@ -206,7 +206,7 @@ impl NoteKind {
         matches!(self, NoteKind::Waiting | NoteKind::Confirm)
     }
 
-    /// Returns true if release 0.2.0 cannot read this kind.
+    /// Returns true if version 0.2.0 cannot read this kind.
     fn needs_upgrade(self) -> bool {
         matches!(self, NoteKind::Waiting | NoteKind::Failing | NoteKind::Postponed | NoteKind::Expired)
     }

@@ -98,7 +98,7 @@ pub async fn sums_with_held(kv: &dyn Kv, build: BuildId) -> Result<(Sums, HeldSu
     total.ok_or_else(|| StoreError::Unreadable("the sums of payouts".to_owned()))
 }
 
-/// Returns true if no node runs release 0.2.0 or an earlier one.
+/// Returns true if no node runs version 0.2.0 or an earlier one.
 pub async fn is_upgraded(kv: &dyn Kv) -> Result<bool, KvError> {
     Ok(kv.get(UPGRADED_KEY.as_bytes()).await?.is_some())
 }
@@ -119,7 +119,7 @@ pub async fn execute(kv: &dyn Kv, commands: &[PurseCommand]) -> Vec<Result<Bytes
     }
 }
 
-/// Returns the command that has the effect which release 0.2.0 would have had.
+/// Returns the command that has the effect which version 0.2.0 would have had.
 fn for_old_nodes(command: &PurseCommand) -> Result<PurseCommand, KvError> {
     match command {
         _ if !command.needs_upgrade() => Ok(command.clone()),

@@ -79,7 +79,7 @@ pub(super) async fn trusted_issuers(
         if !is_endorsed {
             tracing::warn!(
                 "ignoring the journal of {node} (start {boot_epoch}), because the node has not endorsed its \
-                 key: either the process ran release 0.1.0, or the journal is forged"
+                 key: either the process ran version 0.1.0, or the journal is forged"
             );
         }
         is_endorsed

@@ -1,7 +1,7 @@
 //! `[brand]` and `[terms]` of a script.
 //!
 //! Invariant: a script that sets nothing here, and no `default_allowance`, has no campaign, so that nodes of
-//! earlier releases can run its build.
+//! earlier versions can run its build.
 //!
 //! Not here: reading the pictures (`pictures`), and the list of prizes (`prizes`).
 

@@ -118,7 +118,7 @@ fn files_that_mean_the_same_give_the_same_build_byte_for_byte() {
     assert!(build_from(super::workbooks::clean(), SCRIPT.to_owned()) == clean);
 }
 
-/// Release 0.1.0 copied the budget into the build as it was, and signed whatever an account said.
+/// Version 0.1.0 copied the budget into the build as it was, and signed whatever an account said.
 #[test]
 fn a_build_that_holds_its_budget_as_it_was_saved_still_verifies() {
     let mut built = Built::new(SCRIPT, 1, 400);

@@ -101,7 +101,7 @@ impl PurseCommand {
         matches!(command.first(), Some(RELEASE..=LAPSE | REDUCE..=REVIEW))
     }
 
-    /// Returns true if this command corrects payouts, which release 0.2.0 cannot do.
+    /// Returns true if this command corrects payouts, which version 0.2.0 cannot do.
     pub fn needs_upgrade(&self) -> bool {
         match self {
             PurseCommand::Reduce { .. } | PurseCommand::Correct { .. } | PurseCommand::Recover(_) => true,

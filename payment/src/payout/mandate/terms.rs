@@ -31,12 +31,12 @@ pub struct Terms {
     pub backend: Backend,
     /// Time until which unpaid money stays its user's.
     pub deadline_ms: UnixMs,
-    /// Absent from terms that release 0.2.0 signed, or had to read.
+    /// Absent from terms that version 0.2.0 signed, or had to read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rider: Option<Rider>,
 }
 
-/// The part of the terms that release 0.2.0 does not know.
+/// The part of the terms that version 0.2.0 does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rider {
     /// Number of times that the terms were revised.
