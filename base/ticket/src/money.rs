@@ -3,10 +3,14 @@
 //! Invariant: arithmetic is checked. [`Fen`] has no operators, so money cannot be added by accident or
 //! overflow silently. A caller who adds amounts must handle the overflow.
 
+mod tally;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use world::text::grouped;
+
+pub use self::tally::Tally;
 
 const FEN_PER_YUAN: u64 = 100;
 

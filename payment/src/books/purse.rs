@@ -30,7 +30,7 @@ use std::collections::BTreeSet;
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 use ticket::id::{BuildId, PacketId, SlotNo};
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, Tally};
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use ticket::user::Login;
 use world::UnixMs;
@@ -38,7 +38,7 @@ use world::text::one_line;
 
 use self::hold::Hold;
 use self::id::{OrderId, PurseId};
-use self::sums::{HeldSums, Sums};
+use self::sums::Sums;
 use self::wire::{get_array, get_fen, get_flag, get_text, get_time, put_count, put_text};
 use self::write_off::WriteOff;
 
@@ -335,9 +335,9 @@ impl Purse {
     }
 
     /// Returns what the purse owes, if its user is held.
-    pub fn held(&self) -> HeldSums {
+    pub fn held(&self) -> Tally {
         let fen = if self.hold.is_some() { self.sums().owed } else { Fen::ZERO };
-        HeldSums { purses: u64::from(!fen.is_zero()), fen }
+        Tally { count: u64::from(!fen.is_zero()), fen }
     }
 
     /// Returns the sums; `None` if orders and lapsed money exceed the credits.

@@ -22,7 +22,7 @@ mod mandated;
 pub mod signature;
 
 pub use self::lapse::LapseOutlook;
-pub use self::mandated::{FileError, LeftOut, LeftOutPurse, MandatedPurses, Tally};
+pub use self::mandated::{FileError, LeftOut, LeftOutPurse, MandatedPurses};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -7,13 +7,14 @@ use futures_util::future::try_join_all;
 use kvsvr::api::{Kv, KvError};
 use kvsvr::route::data_group;
 use ticket::id::BuildId;
+use ticket::money::Tally;
 use ticket::user::Login;
 
 use super::command::PurseCommand;
 use super::id::{PURSES, PurseId, sums_key};
 use super::purse::hold::{Hold, Review};
 use super::purse::{Note, NoteKind, Purse};
-use super::sums::{GroupSums, HeldSums, Sums};
+use super::sums::{GroupSums, Sums};
 use crate::bulk::Walk;
 use crate::keyspace;
 
@@ -81,16 +82,16 @@ pub async fn sums(kv: &dyn Kv, build: BuildId) -> Result<Sums, StoreError> {
     Ok(sums)
 }
 
-pub async fn held_sums(kv: &dyn Kv, build: BuildId) -> Result<HeldSums, StoreError> {
+pub async fn held_sums(kv: &dyn Kv, build: BuildId) -> Result<Tally, StoreError> {
     let (_, held) = sums_with_held(kv, build).await?;
     Ok(held)
 }
 
 /// Returns the sums, and the part of their owed money that is held.
-pub async fn sums_with_held(kv: &dyn Kv, build: BuildId) -> Result<(Sums, HeldSums), StoreError> {
+pub async fn sums_with_held(kv: &dyn Kv, build: BuildId) -> Result<(Sums, Tally), StoreError> {
     let key = sums_key(build.tag());
     let pages = try_join_all((0..kv.data_groups()).map(|group| kv.scan(group, &key, None, 1))).await?;
-    let add = |(sums, held): (Sums, HeldSums), (_, value): &(Bytes, Bytes)| {
+    let add = |(sums, held): (Sums, Tally), (_, value): &(Bytes, Bytes)| {
         let group = GroupSums::decode(value)?;
         sums.checked_add(group.sums).zip(held.checked_add(group.held))
     };

@@ -2,12 +2,12 @@
 //!
 //! Invariant: a figure that was not simulated is called an estimate, and has two significant digits.
 
-use ticket::money::yuan;
+use ticket::money::{Tally, yuan};
 use world::text::grouped;
 
 use super::advice::Step;
 use super::lanes::Condition;
-use super::left_behind::{LeftBehind, SlotRest, Sum};
+use super::left_behind::{LeftBehind, SlotRest};
 use super::own_event::EventScale;
 use super::story::Story;
 use super::users::{Calls, SLOW_MS, Symptom, Symptomatic};
@@ -95,16 +95,15 @@ fn calls(name: &str, calls: Calls) -> Block {
 }
 
 fn left_behind(left: &LeftBehind, scale: Option<&EventScale>) -> Vec<Block> {
-    let event =
-        scale.map(|scale| Sum { packets: scale.packets, amount_fen: scale.total_fen }).unwrap_or_default();
+    let event = scale.map(|scale| Tally { count: scale.packets, fen: scale.total_fen }).unwrap_or_default();
     let planned = grouped(left.slots.iter().map(|rest| rest.planned).sum::<u64>());
-    let Sum { packets, amount_fen } = left.simulated;
+    let Tally { count: packets, fen } = left.simulated;
     let simulated = match packets {
         0 => format!("Simulated: nothing. All {planned} packets were credited to users."),
         _ => format!(
             "Simulated: {} of {planned} packets with {} yuan, which return to the sponsors. {} of them were never issued.",
             grouped(packets),
-            yuan(amount_fen.get()),
+            yuan(fen.get()),
             grouped(left.never_issued),
         ),
     };
@@ -118,26 +117,26 @@ fn left_behind(left: &LeftBehind, scale: Option<&EventScale>) -> Vec<Block> {
     blocks
 }
 
-fn estimated(estimate: Sum, event: Sum) -> String {
+fn estimated(estimate: Tally, event: Tally) -> String {
     let start = "Estimate for the real event, with faults as long as the drill's:";
-    if estimate.packets == 0 {
+    if estimate.count == 0 {
         return format!("{start} nothing, or too little for the simulation to show.");
     }
     let [packets, yuan] = rough_sum(estimate, event);
     format!("{start} about {packets} packets with {yuan} yuan.")
 }
 
-fn row(rest: &SlotRest, event: Sum) -> Vec<String> {
-    let Sum { packets, amount_fen } = rest.simulated;
-    let mut row = vec![rest.slot.clone(), grouped(rest.planned), grouped(packets), yuan(amount_fen.get())];
+fn row(rest: &SlotRest, event: Tally) -> Vec<String> {
+    let Tally { count: packets, fen } = rest.simulated;
+    let mut row = vec![rest.slot.clone(), grouped(rest.planned), grouped(packets), yuan(fen.get())];
     row.extend(rest.estimate.into_iter().flat_map(|estimate| rough_sum(estimate, event)));
     row
 }
 
 /// Formats packets and yuan with two significant digits, but not above those of the whole event.
-fn rough_sum(sum: Sum, event: Sum) -> [String; 2] {
-    let packets = rough(sum.packets).min(event.packets);
-    let yuan = rough(sum.amount_fen.get().div_ceil(FEN_PER_YUAN)).min(event.amount_fen.get() / FEN_PER_YUAN);
+fn rough_sum(sum: Tally, event: Tally) -> [String; 2] {
+    let packets = rough(sum.count).min(event.count);
+    let yuan = rough(sum.fen.get().div_ceil(FEN_PER_YUAN)).min(event.fen.get() / FEN_PER_YUAN);
     [packets, yuan].map(grouped)
 }
 
@@ -164,7 +163,7 @@ mod tests {
 
     #[test]
     fn an_estimate_is_not_rounded_above_the_budget() {
-        let event = Sum { packets: 1_862, amount_fen: ticket::money::Fen::new(1_987_600) };
+        let event = Tally { count: 1_862, fen: ticket::money::Fen::new(1_987_600) };
         assert_eq!(rough_sum(event, event), ["1,862", "19,876"]);
     }
 }

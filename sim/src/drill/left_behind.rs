@@ -5,7 +5,7 @@
 //! ```text
 //!   its key was revoked      the same share of the real slot
 //!   a lost process held it   the same share of a node's stock, which covers more seconds in a longer slot
-//!   anything else            the same seconds of the slot's release
+//!   anything else            the same seconds of the slot's flow
 //! ```
 //! Invariant: a packet stays behind exactly if the books do not credit it, so the simulated money is what the
 //! sponsors get back.
@@ -16,32 +16,42 @@ use admin::api::SlotFigures;
 use judge::books::Books;
 use judge::oracles::i1_minting::Packets;
 use payment::row::RowState;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use ticket::id::KeyId;
 use ticket::manifest::SlotEntry;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::open::Packet;
 
 use super::own_event::{EventScale, RealSlot, part};
 use crate::history::access::{Issue, RecordPlace};
 
-/// A node's stock covers the release of one part in this many of a slot, within these bounds
+/// A node's stock covers the flow of one part in this many of a slot, within these bounds
 /// (docs/design/claims.md).
 const STOCK_ONE_IN: u64 = 100;
 const STOCK_MIN_MS: u64 = 400;
 const STOCK_MAX_MS: u64 = 2_000;
 
-/// Packets, and the money in them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sum {
-    pub packets: u64,
-    pub amount_fen: Fen,
+/// The names that a drill's JSON has for a tally.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Tally")]
+struct PacketNames {
+    #[serde(rename = "packets")]
+    count: u64,
+    #[serde(rename = "amount_fen")]
+    fen: Fen,
 }
 
-impl Sum {
-    fn plus(self, other: Sum) -> Sum {
-        let amount_fen = self.amount_fen.checked_add(other.amount_fen).expect("a part of a budget fits");
-        Sum { packets: self.packets + other.packets, amount_fen }
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+struct Estimate(#[serde(with = "PacketNames")] Tally);
+
+impl Estimate {
+    fn write<S: Serializer>(estimate: &Option<Tally>, to: S) -> Result<S::Ok, S::Error> {
+        estimate.map(Estimate).serialize(to)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Tally>, D::Error> {
+        Ok(Option::<Estimate>::deserialize(from)?.map(|estimate| estimate.0))
     }
 }
 
@@ -50,18 +60,22 @@ pub struct SlotRest {
     pub slot: String,
     /// Number of the slot's simulated packets.
     pub planned: u64,
-    pub simulated: Sum,
+    #[serde(with = "PacketNames")]
+    pub simulated: Tally,
     /// Rest of the real slot; `None` without the operator's event.
-    pub estimate: Option<Sum>,
+    #[serde(default, serialize_with = "Estimate::write", deserialize_with = "Estimate::read")]
+    pub estimate: Option<Tally>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftBehind {
     pub slots: Vec<SlotRest>,
-    pub simulated: Sum,
+    #[serde(with = "PacketNames")]
+    pub simulated: Tally,
     /// Packets among them that no node issued. The others were issued, and not opened or not credited.
     pub never_issued: u64,
-    pub estimate: Option<Sum>,
+    #[serde(default, serialize_with = "Estimate::write", deserialize_with = "Estimate::read")]
+    pub estimate: Option<Tally>,
 }
 
 /// Records of a finished event.
@@ -91,17 +105,17 @@ impl LeftBehind {
         let rest_of = |slot: &SlotEntry| {
             let own: Vec<&Packet> =
                 behind.iter().copied().filter(|packet| packet.position.slot == slot.slot).collect();
-            let each = own.iter().map(|packet| Sum { packets: 1, amount_fen: packet.amount });
-            let simulated = each.fold(Sum::default(), Sum::plus);
+            let each = own.iter().map(|packet| Tally::one(packet.amount));
+            let simulated = each.fold(Tally::default(), Tally::plus);
             let real = scale.and_then(|scale| scale.slots.iter().find(|real| real.id == slot.id));
             let estimate = real.map(|real| estimate(real, &event.causes(slot, &own), slot.count));
             SlotRest { slot: slot.id.clone(), planned: slot.count, simulated, estimate }
         };
         let slots: Vec<SlotRest> = event.slots.iter().map(rest_of).collect();
         LeftBehind {
-            simulated: slots.iter().map(|rest| rest.simulated).fold(Sum::default(), Sum::plus),
+            simulated: slots.iter().map(|rest| rest.simulated).fold(Tally::default(), Tally::plus),
             never_issued: event.never_issued(&behind),
-            estimate: slots.iter().filter_map(|rest| rest.estimate).reduce(Sum::plus),
+            estimate: slots.iter().filter_map(|rest| rest.estimate).reduce(Tally::plus),
             slots,
         }
     }
@@ -129,7 +143,7 @@ impl Finished<'_> {
 
 /// Estimates the rest of a real slot. Its packets have the slot's mean amount, because the amounts of a few
 /// simulated packets are mostly chance.
-fn estimate(real: &RealSlot, causes: &Causes, planned: u64) -> Sum {
+fn estimate(real: &RealSlot, causes: &Causes, planned: u64) -> Tally {
     let RealSlot { length_ms, simulated_ms, .. } = *real;
     let stock_ms = |slot_ms: u64| (slot_ms / STOCK_ONE_IN).clamp(STOCK_MIN_MS, STOCK_MAX_MS);
     // A weight is the time of the real slot that all simulated packets together would stand for.
@@ -138,7 +152,7 @@ fn estimate(real: &RealSlot, causes: &Causes, planned: u64) -> Sum {
     let behind = causes.revoked * length_ms + causes.held * held_weight_ms + causes.other * other_weight_ms;
     let whole = planned * length_ms;
     let amount_fen = Fen::new(part(real.total_fen.get(), behind, whole));
-    Sum { packets: part(real.packets, behind, whole), amount_fen }
+    Tally { count: part(real.packets, behind, whole), fen: amount_fen }
 }
 
 #[cfg(test)]
@@ -192,14 +206,14 @@ mod tests {
     }
 
     /// Returns the estimate for a slot of 30 minutes, 600,000 packets and 750,000 yuan that ran for 10 seconds.
-    fn estimated(skipped: u64, revoked: &[KeyId]) -> Sum {
+    fn estimated(skipped: u64, revoked: &[KeyId]) -> Tally {
         left_behind(Some(&sample_scale()), skipped, revoked).estimate.expect("an estimate")
     }
 
     #[test]
     fn every_packet_without_a_credit_stays_behind() {
         let left = left_behind(None, 0, &[]);
-        assert_eq!(left.simulated, Sum { packets: 3, amount_fen: Fen::new(9) });
+        assert_eq!(left.simulated, Tally { count: 3, fen: Fen::new(9) });
         assert_eq!(left.never_issued, 2);
         assert_eq!(left.estimate, None);
     }
@@ -207,17 +221,17 @@ mod tests {
     #[test]
     fn a_real_slot_loses_the_same_seconds_of_its_release() {
         // Three quarters of 10 seconds, at 1,000 packets in 3 seconds.
-        assert_eq!(estimated(0, &[]), Sum { packets: 2_500, amount_fen: Fen::new(312_500) });
+        assert_eq!(estimated(0, &[]), Tally { count: 2_500, fen: Fen::new(312_500) });
     }
 
     #[test]
     fn a_lost_process_holds_five_times_as_many_seconds_of_a_long_slot() {
         // Only two packets were never issued: 2 times 12.5 seconds, and 2.5 seconds for the third.
-        assert_eq!(estimated(3, &[]).packets, 9_167);
+        assert_eq!(estimated(3, &[]).count, 9_167);
     }
 
     #[test]
     fn a_revoked_key_costs_the_same_share_of_a_real_slot() {
-        assert_eq!(estimated(0, &[KeyId(1)]), Sum { packets: 450_000, amount_fen: Fen::new(56_250_000) });
+        assert_eq!(estimated(0, &[KeyId(1)]), Tally { count: 450_000, fen: Fen::new(56_250_000) });
     }
 }

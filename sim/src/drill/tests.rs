@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::ZoneId;
 
-use super::left_behind::{LeftBehind, SlotRest, Sum};
+use super::left_behind::{LeftBehind, SlotRest};
 use super::own_event::{EventScale, RealSlot};
 use super::story::{Band, Story};
 use super::users::{Calls, Symptom, Symptomatic, Users};
@@ -107,8 +107,8 @@ fn sample_users(zone: ZoneId) -> Users {
 }
 
 fn sample_rest() -> LeftBehind {
-    let simulated = Sum { packets: 3, amount_fen: Fen::new(412) };
-    let estimate = Some(Sum { packets: 6_000, amount_fen: Fen::new(750_000) });
+    let simulated = Tally { count: 3, fen: Fen::new(412) };
+    let estimate = Some(Tally { count: 6_000, fen: Fen::new(750_000) });
     let slots = vec![SlotRest { slot: "rain".to_owned(), planned: 300, simulated, estimate }];
     LeftBehind { slots, simulated, never_issued: 2, estimate }
 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use judge::oracles::i1_minting::{Order, Plan};
 use ticket::id::{BatchId, SlotNo};
-use ticket::money::yuan;
+use ticket::money::{Fen, Tally, yuan};
 use ticket::open::Packet;
 use world::text::grouped;
 
@@ -35,13 +35,6 @@ pub struct Asked<'a> {
     /// Batches that the script gives no share of the other slots.
     pub without_share: &'a BTreeSet<BatchId>,
     pub carries_over: bool,
-}
-
-/// A number of packets, and their fen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Sum {
-    count: u64,
-    fen: u64,
 }
 
 /// Judges the packets of the amended build, and returns its plan. A sponsor has funded the most that any of
@@ -92,34 +85,37 @@ fn check(asked: &Asked<'_>, packets: &[Packet]) -> Verdict {
         let due = order.map_or(spent, |order| due(order, spent));
         let planned = all.get(batch).copied().unwrap_or_default();
         findings.must(planned == due, None, || {
-            let Sum { count, fen } = planned;
+            let count = planned.count;
+            let fen = planned.fen.get();
             format!(
                 "batch {batch}: {count} packets hold {fen} fen, but {} should hold {}",
-                due.count, due.fen
+                due.count,
+                due.fen.get()
             )
         });
     }
     findings.verdict(|_| {
         let count = grouped(packets.len() as u64);
-        let total = yuan(all.values().map(|sum| sum.fen).sum::<u64>());
+        let total = yuan(all.values().map(|sum| sum.fen.get()).sum::<u64>());
         format!("{count} packets worth {total} yuan are in the amended plan, matching the budget")
     })
 }
 
 /// Returns what a batch must hold in all: its order, or the most of it that fits the bounds of a packet.
-fn due(order: &Order, spent: Sum) -> Sum {
-    let fen_left = order.amount.get().saturating_sub(spent.fen);
+fn due(order: &Order, spent: Tally) -> Tally {
+    let fen_left = order.amount.get().saturating_sub(spent.fen.get());
     let count = order.count.saturating_sub(spent.count).min(fen_left / order.min.get());
     let fen = fen_left.min(count * order.max.get());
-    Sum { count: (spent.count + count).min(order.count), fen: (spent.fen + fen).min(order.amount.get()) }
+    Tally {
+        count: (spent.count + count).min(order.count),
+        fen: Fen::new(spent.fen.get() + fen).min(order.amount),
+    }
 }
 
-fn sums<'a>(packets: impl Iterator<Item = &'a Packet>) -> BTreeMap<BatchId, Sum> {
-    let mut sums: BTreeMap<BatchId, Sum> = BTreeMap::new();
+fn sums<'a>(packets: impl Iterator<Item = &'a Packet>) -> BTreeMap<BatchId, Tally> {
+    let mut sums: BTreeMap<BatchId, Tally> = BTreeMap::new();
     for packet in packets {
-        let sum = sums.entry(packet.id.batch).or_default();
-        sum.count += 1;
-        sum.fen += packet.amount.get();
+        sums.entry(packet.id.batch).or_default().add(packet.amount);
     }
     sums
 }
@@ -127,7 +123,6 @@ fn sums<'a>(packets: impl Iterator<Item = &'a Packet>) -> BTreeMap<BatchId, Sum>
 #[cfg(test)]
 mod tests {
     use ticket::id::BuildId;
-    use ticket::money::Fen;
 
     use super::*;
     use crate::oracle::testing::{expect, expect_part, packet};

@@ -115,7 +115,8 @@ impl Wait {
 #[cfg(test)]
 mod tests {
     use payment::payout::mandate::Pause;
-    use payment::payout::sums::{HeldSums, Sums};
+    use payment::payout::sums::Sums;
+    use ticket::money::Tally;
 
     use super::*;
     use crate::money::payout::testing::{DEADLINE, mandate};
@@ -124,7 +125,7 @@ mod tests {
 
     fn payouts(backend: Backend, owed: u64, sending: u64) -> BuildPayouts {
         let sums = Sums { owed: Fen::new(owed), sending: Fen::new(sending), ..Sums::default() };
-        BuildPayouts { mandate: mandate(backend), sums, held: HeldSums::default() }
+        BuildPayouts { mandate: mandate(backend), sums, held: Tally::default() }
     }
 
     fn cause(payouts: &BuildPayouts, now: UnixMs) -> Option<Unpaid> {

@@ -21,22 +21,20 @@ pub mod trial;
 pub(crate) mod testing;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use http::Method;
-use payment::payout::file::Tally;
 use payment::payout::mandate::{Mandate, Scope, SignedTerms, Terms};
 use payment::payout::payer::PayerStatus;
 use payment::payout::payer::lease::Lease;
 use payment::payout::purse::Purse;
 use payment::payout::settings::Backend;
-use payment::payout::sums::{HeldSums, Sums};
+use payment::payout::sums::Sums;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::user::Login;
 use world::UnixMs;
 
@@ -49,25 +47,6 @@ use crate::text::event_title;
 
 /// Time after a deadline in which a payer with a slow clock may still send an order. Treasurers wait for it.
 pub const CLOCK_MARGIN: Duration = Duration::from_secs(60);
-
-/// A number of payments, and their sum.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Payments {
-    pub count: u64,
-    pub fen: Fen,
-}
-
-impl From<Tally> for Payments {
-    fn from(Tally { count, fen }: Tally) -> Payments {
-        Payments { count, fen }
-    }
-}
-
-impl fmt::Display for Payments {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} yuan for {} users", self.fen, self.count)
-    }
-}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -83,19 +62,19 @@ pub enum PayoutStep {
         accept: Vec<String>,
     },
     /// Asks for a grant to make these orders for a file.
-    Export(Payments),
+    Export(Tally),
     /// Does the same for a file that also lists orders of earlier files.
-    ExportAgain { new: Payments, repeated: Payments },
+    ExportAgain { new: Tally, repeated: Tally },
     /// Asks for a grant to import a file that reverses booked results.
-    Correct { file: Digest, paid: Payments, refused: Payments, returned: Payments, paid_after_all: Payments },
+    Correct { file: Digest, paid: Tally, refused: Tally, returned: Tally, paid_after_all: Tally },
     /// Asks for a grant to replace these rejected orders by smaller ones.
-    Reduce { orders: Payments, maximum: Fen },
+    Reduce { orders: Tally, maximum: Fen },
     /// Asks for a grant to give up these orders, which the back end did not take by the deadline.
-    Close(Payments),
+    Close(Tally),
     /// Asks for a grant to conclude orders from the file with this digest.
-    Import { file: Digest, paid: Payments, refused: Payments },
+    Import { file: Digest, paid: Tally, refused: Tally },
     /// Asks for a grant to return what these purses owe to the sponsors.
-    Lapse(Payments),
+    Lapse(Tally),
     /// Asks for a grant to bring a restored build up to date, as `what` describes. Payouts stay paused.
     CatchUp { terms: Box<SignedTerms>, ceiling: Fen, what: String },
     /// Asks for a grant to put these terms in force. Finance signs them only once it has the grant.
@@ -158,8 +137,18 @@ impl PayoutsReport {
 pub struct BuildPayouts {
     pub mandate: Mandate,
     pub sums: Sums,
-    #[serde(default)]
-    pub held: HeldSums,
+    /// The purses of held users that owe money.
+    #[serde(default, with = "HeldNames")]
+    pub held: Tally,
+}
+
+/// The names that the API has for the tally of held purses.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Tally")]
+struct HeldNames {
+    #[serde(rename = "purses")]
+    count: u64,
+    fen: Fen,
 }
 
 impl BuildPayouts {

@@ -10,7 +10,7 @@ use access::records;
 use admin::api::{Accept, Stake, Step};
 use admin::error::Result;
 use admin::money::gate::explained_sum;
-use admin::money::payout::{Payments, PayoutStep};
+use admin::money::payout::PayoutStep;
 use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep, PayLimits};
 use admin::security::details::{
     Details, EventName, Figure, FigureName as Name, SponsorSum, StepDetails, StepKind as Kind, Worded,
@@ -24,7 +24,7 @@ use ticket::control::{EventRecord, EventState};
 use ticket::edition::Edition;
 use ticket::id::BuildId;
 use ticket::manifest::Manifest;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::text::Language;
 
 use crate::authority::deeds::{Judge, changes_of};
@@ -230,7 +230,7 @@ fn of_plan(manifest: &Manifest) -> Vec<Figure> {
 }
 
 fn payout_step(step: &PayoutStep) -> StepDetails {
-    let sum = |name: Name, payments: &Payments| name.claimed().fen(payments.fen).count(payments.count);
+    let sum = |name: Name, payments: &Tally| name.claimed().fen(payments.fen).count(payments.count);
     match step {
         PayoutStep::Release { terms, ceiling, until_ms, accept } => {
             let mut figures = vec![Name::Ceiling.checked().fen(*ceiling)];

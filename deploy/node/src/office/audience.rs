@@ -22,7 +22,7 @@ use serde::Serialize;
 use ticket::control::EventState;
 use ticket::id::{BatchId, BuildId, SlotNo};
 use ticket::manifest::Roster;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::subject::NodeRole;
 use world::{Clock, NodeId, UnixMs};
 
@@ -58,22 +58,14 @@ struct Opened {
     at_ms: UnixMs,
     winners: u64,
     is_estimate: bool,
-    slots: BTreeMap<SlotNo, Packets>,
-    sponsors: BTreeMap<u32, Packets>,
+    slots: BTreeMap<SlotNo, Tally>,
+    sponsors: BTreeMap<u32, Tally>,
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize)]
-struct Packets {
-    count: u64,
-    fen: Fen,
-}
-
-impl Packets {
-    fn add(&mut self, amount: Fen) -> Option<()> {
-        self.count += 1;
-        self.fen = self.fen.checked_add(amount)?;
-        Some(())
-    }
+/// Counts a packet, unless the sum would overflow.
+fn try_add(tally: &mut Tally, amount: Fen) -> Option<()> {
+    *tally = tally.checked_add(Tally::one(amount))?;
+    Some(())
 }
 
 #[derive(Clone, Default)]
@@ -162,8 +154,8 @@ async fn opened(admin: &AdminContext, roster: &Roster, is_estimate: bool) -> Res
     let at_ms = admin.clock.now();
     let sponsor_of: BTreeMap<BatchId, u32> =
         roster.pages.iter().map(|page| (page.batch, page.sponsor_id)).collect();
-    let mut slots: BTreeMap<SlotNo, Packets> = BTreeMap::new();
-    let mut sponsors: BTreeMap<u32, Packets> = BTreeMap::new();
+    let mut slots: BTreeMap<SlotNo, Tally> = BTreeMap::new();
+    let mut sponsors: BTreeMap<u32, Tally> = BTreeMap::new();
     let mut users = BTreeSet::new();
     let sketch = Sketch::default();
     let mut fits = true;
@@ -173,9 +165,9 @@ async fn opened(admin: &AdminContext, roster: &Roster, is_estimate: bool) -> Res
         } else {
             users.insert(row.user);
         }
-        fits &= slots.entry(row.slot).or_default().add(row.amount).is_some();
+        fits &= try_add(slots.entry(row.slot).or_default(), row.amount).is_some();
         if let Some(sponsor) = sponsor_of.get(&row.packet.batch) {
-            fits &= sponsors.entry(*sponsor).or_default().add(row.amount).is_some();
+            fits &= try_add(sponsors.entry(*sponsor).or_default(), row.amount).is_some();
         }
     };
     payment::trace::opened::each(&*admin.kv, roster.build, see).await?;

@@ -24,14 +24,14 @@ mod terms;
 use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutRequest, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
 use admin::money::release::coverage;
 use admin::security::journal::Outcome;
 use admin::text::{local_time, rfc3339};
 use payment::payout::mandate::{Grant, Mandate, Pause, Scope, SignedTerms, Terms};
 use payment::payout::settings::{Backend, DAY};
 use ticket::digest::Digest;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
 use world::UnixMs;
 
@@ -95,21 +95,20 @@ impl Case<'_> {
                 self.release(terms, *ceiling, *until_ms, accept)
             }
             PayoutStep::CatchUp { terms, ceiling, what } => self.catch_up(terms, *ceiling, what),
-            PayoutStep::Export(payments) => self.export(&format!("export {payments} as a file to be paid")),
+            PayoutStep::Export(new) => self.export(&format!("export {} as a file to be paid", payments(*new))),
             PayoutStep::ExportAgain { new, repeated } => self.export(&format!(
-                "export {new} as a file to be paid, and REPEAT {repeated} of earlier exports, which a bank may pay \
-                 a second time"
+                "export {} as a file to be paid, and REPEAT {} of earlier exports, which a bank may pay a second time", payments(*new), payments(*repeated)
             )),
             PayoutStep::Import { file, paid, refused } => self.import(*file, *paid, *refused, ""),
             PayoutStep::Correct { file, paid, refused, returned, paid_after_all } => {
                 let corrections = format!(
-                    "; this changes earlier results: {returned} came back and are owed again, and \
-                     {paid_after_all} were paid after all"
+                    "; this changes earlier results: {} came back and are owed again, and {} were paid after all", payments(*returned), payments(*paid_after_all)
                 );
                 self.import(*file, *paid, *refused, &corrections)
             }
             PayoutStep::Reduce { orders, maximum } => {
-                let what = format!(
+let orders = payments(*orders);
+let what = format!(
                     "close the orders of {orders} that the back end does not take, and pay them in orders of at \
                      most {maximum} yuan"
                 );
@@ -117,14 +116,15 @@ impl Case<'_> {
             }
             PayoutStep::Close(orders) => {
                 self.check_deadline_is_over("be closed")?;
+let orders = payments(*orders);
                 let what =
                     format!("close the orders of {orders} that the back end never took, so that they are owed again");
                 self.one_run(Scope::Import, &what)
             }
-            PayoutStep::Lapse(payments) => {
+            PayoutStep::Lapse(unpaid) => {
                 self.check_deadline_is_over("lapse")?;
                 coverage::check_may_lapse(self.last_open, &self.timezone())?;
-                let what = format!("return the unpaid {payments} to the sponsors");
+                let what = format!("return the unpaid {} to the sponsors", payments(*unpaid));
                 self.one_run(Scope::Lapse, &what)
             }
             PayoutStep::Revise(terms) => self.revise(terms),
@@ -206,8 +206,9 @@ impl Case<'_> {
         self.one_run(Scope::Export, what)
     }
 
-    fn import(&self, file: Digest, paid: Payments, refused: Payments, more: &str) -> Result<Option<Change>> {
+    fn import(&self, file: Digest, paid: Tally, refused: Tally, more: &str) -> Result<Option<Change>> {
         self.check_no_payer_sends("be imported")?;
+        let [paid, refused] = [paid, refused].map(payments);
         let what =
             format!("book {paid} as paid and {refused} as refused, from the file with digest {file}{more}");
         self.one_run(Scope::Import, &what)
@@ -360,6 +361,11 @@ fn describe_limits(terms: &Terms, ceiling: Fen, build: &Build) -> Result<String>
         "up to {ceiling} yuan in all, to be paid through {} by the deadline {deadline}",
         terms.account()
     ))
+}
+
+/// Describes payments in a deed's sentence. The deed's id depends on this wording.
+fn payments(tally: Tally) -> String {
+    format!("{} yuan for {} users", tally.fen, tally.count)
 }
 
 fn pause_by_restore(reason: &str, now: UnixMs) -> Pause {

@@ -8,7 +8,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, Tally};
 
 use super::wire::get_fen;
 
@@ -64,41 +64,19 @@ impl Sums {
     }
 }
 
-/// The part of the owed money whose users are held.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldSums {
-    pub purses: u64,
-    pub fen: Fen,
-}
-
-impl HeldSums {
-    pub fn checked_add(self, other: HeldSums) -> Option<HeldSums> {
-        Some(HeldSums {
-            purses: self.purses.checked_add(other.purses)?,
-            fen: self.fen.checked_add(other.fen)?,
-        })
-    }
-
-    pub fn checked_sub(self, other: HeldSums) -> Option<HeldSums> {
-        Some(HeldSums {
-            purses: self.purses.checked_sub(other.purses)?,
-            fen: self.fen.checked_sub(other.fen)?,
-        })
-    }
-}
-
 /// The record that one group stores for a build.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupSums {
     pub sums: Sums,
-    pub held: HeldSums,
+    /// The purses of held users that owe money.
+    pub held: Tally,
     /// The end of the group's list of purses with work.
     pub next_place: u64,
 }
 
 impl GroupSums {
     fn format(&self) -> u8 {
-        if self.held == HeldSums::default() { FIRST_FORMAT } else { FORMAT }
+        if self.held == Tally::default() { FIRST_FORMAT } else { FORMAT }
     }
 
     pub fn encode(&self) -> Bytes {
@@ -108,7 +86,7 @@ impl GroupSums {
         [released, owed, sending, paid, lapsed].into_iter().for_each(|amount| bytes.put_u64(amount.get()));
         [purses, open_orders, self.next_place].into_iter().for_each(|count| bytes.put_u64(count));
         if self.format() == FORMAT {
-            bytes.put_u64(self.held.purses);
+            bytes.put_u64(self.held.count);
             bytes.put_u64(self.held.fen.get());
         }
         bytes.into()
@@ -127,8 +105,8 @@ impl GroupSums {
         };
         let next_place = bytes.try_get_u64().ok()?;
         let held = match format {
-            FORMAT => HeldSums { purses: bytes.try_get_u64().ok()?, fen: get_fen(&mut bytes)? },
-            _ => HeldSums::default(),
+            FORMAT => Tally { count: bytes.try_get_u64().ok()?, fen: get_fen(&mut bytes)? },
+            _ => Tally::default(),
         };
         let group = GroupSums { sums, held, next_place };
         (bytes.is_empty() && group.format() == format).then_some(group)

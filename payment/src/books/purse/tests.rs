@@ -84,7 +84,7 @@ fn the_bytes_that_a_hold_adds_are_frozen() {
 
 #[test]
 fn the_bytes_of_sums_are_frozen() {
-    let sums = GroupSums { sums: sample().sums(), held: HeldSums::default(), next_place: 4 };
+    let sums = GroupSums { sums: sample().sums(), held: Tally::default(), next_place: 4 };
     let fields = [200, 10, 50, 120, 20, 1, 1, 4].map(u64::to_be_bytes);
     assert_eq!(sums.encode(), [&[1][..], fields.as_flattened()].concat());
     assert_eq!(GroupSums::decode(&sums.encode()), Some(sums));

@@ -8,12 +8,12 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::UnixMs;
 
 use super::export::Bounds;
 use super::import::LATE_REQUESTS_WITHIN;
-use super::mandated::{FileError, LeftOut, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, LeftOut, MandatedPurses, unfinished};
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::purse::{Note, NoteKind, Purse};
 use crate::payout::settings::{Backend, DAY, without_unpayable_rest};

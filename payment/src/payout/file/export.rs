@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Serialize;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::mandated::{FileError, LeftOut, LeftOutPurse, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, LeftOut, LeftOutPurse, MandatedPurses, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
 use crate::payout::purse::{ORDERS_MAX, Purse};

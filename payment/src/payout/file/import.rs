@@ -9,12 +9,12 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
-use ticket::money::{Fen, yuan};
+use ticket::money::{Fen, Tally, yuan};
 use ticket::user::Login;
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
-use super::mandated::{FileError, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, MandatedPurses, unfinished};
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::id::{OrderId, PurseId};
 use crate::payout::purse::{NoteKind, ORDERS_MAX, Order, OrderState, Purse};

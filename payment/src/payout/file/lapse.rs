@@ -3,8 +3,9 @@
 //! Invariant: a purse with an open order does not lapse, because that order may be paid.
 
 use serde::Serialize;
+use ticket::money::Tally;
 
-use super::mandated::{FileError, LeftOut, MandatedPurses, Tally, unfinished};
+use super::mandated::{FileError, LeftOut, MandatedPurses, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::purse::Purse;
 

@@ -5,7 +5,7 @@
 use kvsvr::api::{Kv, KvError};
 use serde::Serialize;
 use ticket::id::BuildId;
-use ticket::money::{Fen, yuan};
+use ticket::money::{Fen, Tally, yuan};
 use ticket::sign::VerifyingKey;
 use ticket::user::Login;
 use world::UnixMs;
@@ -46,34 +46,6 @@ pub enum FileError {
 impl From<KvError> for FileError {
     fn from(error: KvError) -> FileError {
         FileError::Store(error.into())
-    }
-}
-
-/// A number of orders or purses, and their money.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Tally {
-    pub count: u64,
-    pub fen: Fen,
-}
-
-impl Tally {
-    pub fn add(&mut self, amount: Fen) {
-        *self = self.plus(Tally { count: 1, fen: amount });
-    }
-
-    #[must_use]
-    pub fn plus(self, other: Tally) -> Tally {
-        let fen = self.fen.checked_add(other.fen).expect("the purses add up to what is released");
-        Tally { count: self.count + other.count, fen }
-    }
-
-    /// Takes one amount out of an approved tally. Returns false, and takes nothing, if it does not fit.
-    pub(super) fn take(&mut self, amount: Fen) -> bool {
-        let Some((count, fen)) = self.count.checked_sub(1).zip(self.fen.checked_sub(amount)) else {
-            return false;
-        };
-        *self = Tally { count, fen };
-        true
     }
 }
 

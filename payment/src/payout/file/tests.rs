@@ -10,12 +10,12 @@ mod lapse;
 use kvsvr::api::Kv;
 use kvsvr::testing::LocalKv;
 use ticket::control::{FORMAT, encode};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::UnixMs;
 
 use super::export::{Bounds, Listed};
 use super::import::{Entry, ImportOutlook, Problem};
-use super::{FileError, MandatedPurses, Tally};
+use super::{FileError, MandatedPurses};
 use crate::books::BOOKS;
 use crate::keyspace;
 use crate::payout::command::{Conclusion, PurseCommand};

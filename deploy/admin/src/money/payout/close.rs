@@ -2,13 +2,12 @@
 //!
 //! Invariant: no more is closed than a second treasurer has approved.
 
-use payment::payout::file::Tally;
 use payment::payout::file::close::{CloseOutlook, requests_end};
 use payment::payout::file::export::Bounds;
 use payment::payout::mandate::Scope;
 use payment::payout::purse::{OrderState, Purse};
 use payment::payout::settings::Settings;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::UnixMs;
 
 use super::PayoutStep;
@@ -73,8 +72,8 @@ impl PayoutSession<'_> {
         self.check_upgraded().await?;
         let due = plan.outlook.due;
         let (step, scope) = match plan.maximum() {
-            Some(maximum) => (PayoutStep::Reduce { orders: due.into(), maximum }, Scope::Close),
-            None => (PayoutStep::Close(due.into()), Scope::Import),
+            Some(maximum) => (PayoutStep::Reduce { orders: due, maximum }, Scope::Close),
+            None => (PayoutStep::Close(due), Scope::Import),
         };
         self.request(step).await?;
         let outcome = self.purses.close(plan.bounds, due).await.map_err(|error| self.failure(error));

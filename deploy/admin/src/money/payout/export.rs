@@ -5,13 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
-use payment::payout::file::Tally;
 use payment::payout::file::export::{Bounds, Contents, ExportOutlook, Listed};
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
 use payment::payout::settings::Settings;
 use ticket::digest::Digest;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 
 use super::session::{PayoutSession, orders};
@@ -121,9 +120,9 @@ impl PayoutSession<'_> {
             let ExportOutlook { new, repeated, .. } = plan.outlook;
             // Nodes of release 0.2.0 can only name the whole file.
             let step = if repeated.count > 0 && self.is_upgraded().await? {
-                PayoutStep::ExportAgain { new: new.into(), repeated: repeated.into() }
+                PayoutStep::ExportAgain { new, repeated }
             } else {
-                PayoutStep::Export(plan.outlook.listed().into())
+                PayoutStep::Export(plan.outlook.listed())
             };
             self.request(step).await?;
         }

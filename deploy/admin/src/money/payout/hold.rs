@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, try_join_all};
 use http::Method;
 use kvsvr::api::Kv;
-use payment::payout::file::{LeftOut, Tally};
+use payment::payout::file::LeftOut;
 use payment::payout::id::PurseId;
 use payment::payout::purse::Purse;
 use payment::payout::purse::hold::{Hold, REASON_BYTES_MAX, Review};
@@ -20,7 +20,7 @@ use payment::reconcile::recover::RecoverError;
 use payment::row::RowState;
 use serde::{Deserialize, Serialize};
 use ticket::id::BuildId;
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, Tally};
 use ticket::user::Login;
 use world::UnixMs;
 

@@ -7,8 +7,8 @@ use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
 use ticket::digest::Digest;
 
+use super::PayoutStep;
 use super::session::{PayoutSession, orders};
-use super::{Payments, PayoutStep};
 use crate::error::Result;
 
 /// A bank's file, as far as it could be read. `P` is a place in it.
@@ -101,8 +101,6 @@ impl PayoutSession<'_> {
 
     async fn book(&self, plan: &ImportPlan) -> Result<()> {
         let ImportOutlook { paid, refused, returned, paid_after_all, .. } = plan.outlook();
-        let [paid, refused, returned, paid_after_all] =
-            [paid, refused, returned, paid_after_all].map(Payments::from);
         let file = plan.digest;
         let step = match returned.count + paid_after_all.count {
             0 => PayoutStep::Import { file, paid, refused },

@@ -2,9 +2,10 @@
 //!
 //! Invariant: no more lapses than a second treasurer has approved.
 
-use payment::payout::file::{LapseOutlook, Tally};
+use payment::payout::file::LapseOutlook;
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
+use ticket::money::Tally;
 
 use super::PayoutStep;
 use super::session::{PayoutSession, users};
@@ -27,7 +28,7 @@ impl PayoutSession<'_> {
             self.keep_images(&has_lapsed).await?;
             return Ok(Tally::default());
         }
-        self.request(PayoutStep::Lapse(plan.due.into())).await?;
+        self.request(PayoutStep::Lapse(plan.due)).await?;
         let outcome = self.purses.lapse(plan.due).await.map_err(|error| self.failure(error));
         self.finish(Scope::Lapse, &outcome, |lapsed| vec![format!("lapsed: {}", users(*lapsed))]).await;
         let lapsed = outcome?;

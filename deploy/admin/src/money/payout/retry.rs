@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 
 use kvsvr::api::Kv;
 use payment::payout::command::PurseCommand;
-use payment::payout::file::Tally;
 use payment::payout::id::{OrderId, PurseId};
 use payment::payout::purse::Purse;
 use payment::payout::store;
 use payment::trace::standing::Standing;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::user::Login;
 
 use super::rules::PurseRules;

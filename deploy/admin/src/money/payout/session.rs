@@ -6,11 +6,11 @@
 //! Invariant: purses change only under the terms in force, by the cluster's clock, and after a grant.
 
 use kvsvr::api::KvError;
-use payment::payout::file::{FileError, MandatedPurses, Tally};
+use payment::payout::file::{FileError, MandatedPurses};
 use payment::payout::mandate::{MandateError, Scope, SignedTerms, Terms};
 use payment::payout::settings::Backend;
 use payment::payout::store::StoreError;
-use ticket::money::yuan;
+use ticket::money::{Tally, yuan};
 use world::UnixMs;
 use world::text::{grouped, printable};
 

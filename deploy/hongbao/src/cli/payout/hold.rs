@@ -10,12 +10,12 @@ use admin::money::payout::hold::{
 use admin::money::payout::session::{orders, users};
 use admin::money::users::shown;
 use clap::Args;
-use payment::payout::file::Tally;
 use serde::Serialize;
 use shell::options::Place;
 use shell::output::{Format, print};
 use shell::progress::Meter;
 use ticket::id::BuildId;
+use ticket::money::Tally;
 use ticket::user::Login;
 use world::text::grouped;
 

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, PayoutStep};
 use admin::security::journal::{End, Outcome};
 use kvsvr::testing::LocalKv;
 use payment::payout::mandate::{self, Rider, Scope, Terms};
 use payment::payout::settings::DAY;
 use ticket::control::{EVENT_KEY, EventRecord, EventState, encode};
 use ticket::digest::Digest;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 
 use super::*;
@@ -21,7 +21,7 @@ use crate::payouts::testing::{
 const ADA: Asker<'static> = Asker { name: "ada", certified: "ada" };
 const BOB: Asker<'static> = Asker { name: "bob", certified: "bob" };
 const NOW: UnixMs = UnixMs(1_000);
-const SOME: Payments = Payments { count: 2, fen: Fen::new(70) };
+const SOME: Tally = Tally { count: 2, fen: Fen::new(70) };
 
 fn new_mandates(backend: Backend) -> Mandates {
     mandates_for(&Arc::new(LocalKv::new(1)), backend)
@@ -39,7 +39,7 @@ async fn take(mandates: &Mandates, step: PayoutStep, now: UnixMs) -> Result<Mand
 }
 
 fn import() -> PayoutStep {
-    PayoutStep::Import { file: Digest::of(b"result"), paid: SOME, refused: Payments::default() }
+    PayoutStep::Import { file: Digest::of(b"result"), paid: SOME, refused: Tally::default() }
 }
 
 fn finish(outcome: Outcome) -> PayoutStep {

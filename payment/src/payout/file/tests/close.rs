@@ -1,10 +1,9 @@
 //! Tests of `payout close`, and of what the back end's last word allows.
 
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 
 use super::{Released, UNBOUNDED, entry, tally};
 use crate::payout::command::Conclusion;
-use crate::payout::file::Tally;
 use crate::payout::file::close::absence;
 use crate::payout::file::export::Bounds;
 use crate::payout::file::import::Problem;

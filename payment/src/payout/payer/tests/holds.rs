@@ -1,12 +1,12 @@
 //! What the books and a payer do for a user who is held.
 
+use ticket::money::Tally;
 use world::UnixMs;
 
 use super::*;
 use crate::books::Refusal;
 use crate::payout::purse::hold::Review;
 use crate::payout::store;
-use crate::payout::sums::HeldSums;
 use crate::payout::testing::{held_at, review};
 use crate::testing::refused_as;
 
@@ -18,7 +18,7 @@ async fn lift(till: &Till, at_ms: u64) {
     till.execute(review(USER, Review::Lifted(UnixMs(at_ms)))).await.expect("lifted");
 }
 
-async fn held(till: &Till) -> HeldSums {
+async fn held(till: &Till) -> Tally {
     let (_, held) = store::sums_with_held(&till.kv, BUILD).await.expect("readable");
     held
 }
@@ -45,11 +45,11 @@ async fn a_user_held_before_the_release_is_paid_only_when_the_hold_is_lifted() {
     till.start("a1");
     pass(10).await;
     assert_eq!([USER, USER + 1].map(|user| till.wallet.balance(user)), [0, 60]);
-    assert_eq!(held(&till).await, HeldSums { purses: 1, fen: Fen::new(65) });
+    assert_eq!(held(&till).await, Tally { count: 1, fen: Fen::new(65) });
     lift(&till, 2).await;
     pass(3).await;
     assert_eq!(till.wallet.balance(USER), 65);
-    assert_eq!(held(&till).await, HeldSums::default());
+    assert_eq!(held(&till).await, Tally::default());
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,12 +3,11 @@
 use admin::error::Result;
 use admin::money::payout::session::orders;
 use clap::Args;
-use payment::payout::file::Tally;
 use payment::payout::file::close::CloseOutlook;
 use serde::Serialize;
 use shell::output::{Format, print};
 use ticket::id::BuildId;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 

@@ -11,7 +11,6 @@ use clap::Args;
 use finance::orders::{OrderTable, Template};
 use finance::payees::Payees;
 use finance::profile::Profile;
-use payment::payout::file::Tally;
 use payment::payout::file::export::{Contents, ExportOutlook, Listed};
 use serde::Serialize;
 use sheet::table::FileKind;
@@ -19,7 +18,7 @@ use shell::output::{Format, print};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::manifest::signature_path;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 use crate::cli::export::{failure, language_of_headers};

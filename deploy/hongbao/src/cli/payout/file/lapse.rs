@@ -2,10 +2,11 @@
 
 use admin::error::Result;
 use admin::money::payout::session::users;
-use payment::payout::file::{LapseOutlook, Tally};
+use payment::payout::file::LapseOutlook;
 use serde::Serialize;
 use shell::output::{Format, print};
 use ticket::id::BuildId;
+use ticket::money::Tally;
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 

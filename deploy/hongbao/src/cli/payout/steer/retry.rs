@@ -8,11 +8,10 @@ use admin::money::payout::retry::{RetryPlan, Skipped};
 use admin::money::payout::rules::PurseRules;
 use clap::Args;
 use kvsvr::api::Kv;
-use payment::payout::file::Tally;
 use serde_json::{Value, json};
 use shell::names;
 use shell::output::{Format, confirm, print, table};
-use ticket::money::yuan;
+use ticket::money::{Tally, yuan};
 use ticket::user::Login;
 use world::text::grouped;
 

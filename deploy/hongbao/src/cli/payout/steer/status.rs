@@ -13,12 +13,11 @@ use admin::money::payout::session::users;
 use admin::money::payout::{BuildPayouts, PayoutsReport, unreleased, unreleased_note};
 use admin::text::event_title;
 use clap::Args;
-use payment::payout::file::Tally;
 use payment::payout::mandate::{Grant, Pause};
 use serde_json::{Value, json};
 use shell::names;
 use shell::output::{Format, columns, print};
-use ticket::money::{Fen, yuan};
+use ticket::money::{Fen, Tally, yuan};
 use world::text::{grouped, printable};
 use world::{NodeId, UnixMs};
 
@@ -109,7 +108,7 @@ fn describe(payouts: &BuildPayouts, now: UnixMs, time: &dyn Fn(UnixMs) -> String
         "paid_fen": sums.paid,
         "lapsed_fen": sums.lapsed,
         "held_fen": held.fen,
-        "held_purses": held.purses,
+        "held_purses": held.count,
         "purses": sums.purses,
         "open_orders": sums.open_orders,
         "paused": mandate.paused.as_ref().map(pause),

@@ -1,10 +1,11 @@
 //! One approval for several steps: what it covers, for whom, and for how long.
 
-use admin::money::payout::{Payments, PayoutStep};
+use admin::money::payout::PayoutStep;
 use admin::security::details::FigureName;
 use payment::payout::mandate::{self, Rider, Terms};
 use payment::payout::settings::{Backend, DAY};
 use ticket::manifest::Manifest;
+use ticket::money::Tally;
 
 use super::*;
 use crate::payouts::testing::{IDENTITY, finance, request, terms};
@@ -238,8 +239,8 @@ async fn a_ceiling_is_the_clusters_figure_and_a_repeated_export_the_requesters()
     let (office, id) = Office::with_agenda(EventState::Closed, &finish()).await;
     office.send_covered(PAYOUTS, &release(office.first_terms(3, &[IDENTITY]), 500, None, &[])).await;
     office.clock.advance(DAY * 4);
-    let repeated = Payments { count: 2, fen: Fen::new(70) };
-    let export = json!(request(PayoutStep::ExportAgain { new: Payments::default(), repeated }));
+    let repeated = Tally { count: 2, fen: Fen::new(70) };
+    let export = json!(request(PayoutStep::ExportAgain { new: Tally::default(), repeated }));
     let refusal = office.ask(PAYOUTS, &export).await;
     let listed = json!(approvals::report(&*office.kv, office.clock.now()).await.expect("read"));
     let ceiling = &listed[&id]["details"]["steps"][1]["figures"][0];

@@ -1,8 +1,9 @@
 //! The deeds of payouts: each grant, and the end of a pause.
 
-use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, PayoutStep};
 use payment::payout::mandate::{self, Mandate, Rider, Scope, Terms};
 use payment::payout::settings::Backend;
+use ticket::money::Tally;
 
 use super::*;
 use crate::payouts::rules::ONE_RUN_FOR;
@@ -47,7 +48,7 @@ async fn an_approved_release_is_granted_once() {
 
 #[tokio::test]
 async fn an_approved_export_import_or_lapse_is_granted_once() {
-    let some = Payments { count: 2, fen: Fen::new(70) };
+    let some = Tally { count: 2, fen: Fen::new(70) };
     let import = PayoutStep::Import { file: Digest::of(b"result"), paid: some, refused: some };
     let steps = [
         (PayoutStep::Export(some), Scope::Export),
@@ -122,7 +123,7 @@ async fn an_operator_may_pause_and_take_no_other_step() {
         passed.await.err().map(|refusal| refusal.kind)
     };
     assert_eq!(as_operator(body(PayoutStep::Pause)).await, None);
-    let lapse = body(PayoutStep::Lapse(Payments::default()));
+    let lapse = body(PayoutStep::Lapse(Tally::default()));
     for other in [release_of(100), lapse, finished(Scope::Release), body(PayoutStep::Resume)] {
         assert_eq!(as_operator(other).await, Some(ErrorKind::Denied));
     }
