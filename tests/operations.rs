@@ -4,6 +4,7 @@ mod closed_pipes;
 mod console;
 mod doctor;
 mod drill_advice;
+mod dry_runs;
 mod install;
 mod metrics;
 mod office;

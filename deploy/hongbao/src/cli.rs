@@ -13,6 +13,7 @@ mod console;
 mod deploy;
 mod doctor;
 mod drill;
+mod dry_run;
 mod event;
 mod events;
 mod export;

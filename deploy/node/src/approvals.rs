@@ -304,20 +304,17 @@ pub(crate) async fn read(kv: &dyn Kv, id: &str, now: UnixMs) -> Result<Versioned
     seen.context(ErrorKind::NotFound, missing)
 }
 
-/// Records a treasurer's approval. `NotFound` if there is no such request, `Denied` for its requester,
-/// `Conflict` if it is not waiting.
-pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Result<Approval> {
-    let seen = read(kv, id, now).await?;
-    if seen.record.asked_by == by {
+/// Checks that `by` can approve a request. `Denied` for its requester, `Conflict` if it is not waiting.
+pub(crate) fn check_approval(record: &Approval, id: &str, by: &str) -> Result<()> {
+    if record.asked_by == by {
         let message = format!("{by} made this request: another treasurer has to approve it");
         return Err(OpError::new(ErrorKind::Denied, message));
     }
-    let Versioned { record, revision } = seen;
     let asker = &record.asked_by;
     let approver = record.approved_by.as_deref().unwrap_or_default();
     let obstacle = match record.state {
         ApprovalState::Waiting => None,
-        ApprovalState::Approved if approver == by => return Ok(record),
+        ApprovalState::Approved if approver == by => None,
         ApprovalState::Approved => Some(format!("{approver} has approved it already")),
         ApprovalState::InUse | ApprovalState::Spent => Some(format!(
             "{asker} has already used the approval of {approver}. Another action needs a new request"
@@ -333,6 +330,16 @@ pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Res
             format!("request {id} cannot be approved: {obstacle}"),
         ));
     }
+    Ok(())
+}
+
+/// Records a treasurer's approval. `NotFound` if there is no such request; see also [`check_approval`].
+pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Result<Approval> {
+    let Versioned { record, revision } = read(kv, id, now).await?;
+    check_approval(&record, id, by)?;
+    if record.state == ApprovalState::Approved {
+        return Ok(record);
+    }
     let approved = Approval { approved_by: Some(by.to_owned()), state: ApprovalState::Approved, ..record };
     if !records::compare_and_set(kv, &key(id), Some(revision), &approved, Vec::new()).await? {
         return Err(contended());
@@ -341,18 +348,25 @@ pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Res
     Ok(approved)
 }
 
-/// Declines a request, or takes its approval back. `Conflict` if its deed may be done already.
-pub(crate) async fn decline(kv: &dyn Kv, id: &str, by: &str, reason: &str, now: UnixMs) -> Result<Approval> {
-    let Versioned { record, revision } = read(kv, id, now).await?;
+/// Checks that a request can be declined. `Conflict` if its deed may be done already.
+pub(crate) fn check_decline(record: &Approval, id: &str) -> Result<()> {
     match record.state {
-        ApprovalState::Declined => return Ok(record),
-        ApprovalState::Waiting | ApprovalState::Approved => {}
-        ApprovalState::InUse if record.agenda.is_some() => {}
+        ApprovalState::Declined | ApprovalState::Waiting | ApprovalState::Approved => Ok(()),
+        ApprovalState::InUse if record.agenda.is_some() => Ok(()),
         state => {
             let message =
                 format!("request {id} is {state}, so it is too late to decline it: see `hongbao audit tail`");
-            return Err(OpError::new(ErrorKind::Conflict, message));
+            Err(OpError::new(ErrorKind::Conflict, message))
         }
+    }
+}
+
+/// Declines a request, or takes its approval back. Fails as [`check_decline`] does.
+pub(crate) async fn decline(kv: &dyn Kv, id: &str, by: &str, reason: &str, now: UnixMs) -> Result<Approval> {
+    let Versioned { record, revision } = read(kv, id, now).await?;
+    check_decline(&record, id)?;
+    if record.state == ApprovalState::Declined {
+        return Ok(record);
     }
     let declined = Declined { by: by.to_owned(), reason: reason.chars().take(REASON_CHARS_MAX).collect() };
     let record = Approval { state: ApprovalState::Declined, declined: Some(declined), ..record };

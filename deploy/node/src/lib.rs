@@ -9,6 +9,7 @@ pub mod authority;
 pub mod cluster;
 mod context;
 mod deletion;
+pub mod dry_run;
 mod endpoints;
 pub mod event;
 mod files;

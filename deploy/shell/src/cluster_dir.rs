@@ -34,7 +34,7 @@ use std::process::Command;
 use admin::cluster::placement::spread;
 use admin::config::{Cluster, Kv, Listeners, Node, OFFICE, Office, PERSON, Queue, all_roles, read_secret};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::security::pki::{Authority, PersonRole, Subject};
+use admin::security::pki::{self, Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
 use payment::payout::settings::Settings;
 use providers::Surroundings;
@@ -141,39 +141,8 @@ impl ClusterDir {
     ) -> Result<ClusterDir> {
         let insecure = purpose == Purpose::Dev { insecure: true };
         let wraps = purpose == Purpose::Production;
-        if dir.join(CLUSTER_FILE).exists() {
-            let hint = "choose another directory, or pack its bundles again with `hongbao cluster bundle`";
-            let message = format!("{} holds a cluster already: {hint}", dir.display());
-            return Err(OpError::new(ErrorKind::Conflict, message));
-        }
-        let secret = || rng::secret_bytes().context(ErrorKind::Other, "generating a secret");
-        let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
-        let session = key()?;
-        let resource = key()?;
-        let Shape { nodes, kv, queue, spreads, office } = shape.into();
-        let mut cluster = Cluster {
-            name: name.to_owned(),
-            id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
-            session_public_key: session.verifying_key().to_text(),
-            resource_public_key: Some(resource.verifying_key().to_text()),
-            tls_dir: (!insecure).then(|| PathBuf::from(CERTIFICATES)),
-            admin_token_file: Some(PathBuf::from(ADMIN_TOKEN)),
-            treasurers,
-            history_key_file: Some(PathBuf::from(HISTORY_KEY)),
-            kv,
-            queue,
-            listeners: Listeners::default(),
-            raft: admin::config::Raft::default(),
-            payout,
-            office,
-            nodes,
-            skipped: Vec::new(),
-        };
-        cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
-        if spreads {
-            spread::over_all_voters(&mut cluster)?;
-            cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
-        }
+        let Described { cluster, session, resource } =
+            describe(dir, name, shape.into(), treasurers, payout, insecure)?;
         let mut text = toml::to_string(&cluster).context(ErrorKind::Other, "describing the cluster")?;
         if purpose == Purpose::Production && cluster.payout.is_none() {
             text.push_str(PAYOUT_EXAMPLE);
@@ -197,6 +166,13 @@ impl ClusterDir {
         // Written last, because this file marks the directory as complete.
         RealDisk.publish(&made.cluster_file(), text.as_bytes()).context(ErrorKind::Other, writing())?;
         Ok(made)
+    }
+
+    /// Returns the cluster that [`ClusterDir::create`] would describe for production. It writes nothing.
+    pub fn try_create(dir: &Path, name: &str, shape: Shape, treasurers: u8) -> Result<Cluster> {
+        let Described { cluster, .. } = describe(dir, name, shape, treasurers, None, false)?;
+        pki::check_cluster_name(name)?;
+        Ok(cluster)
     }
 
     /// Loads an existing directory. Returns `NotFound` if it holds no cluster.
@@ -233,8 +209,13 @@ impl ClusterDir {
     }
 
     /// Issues certificates to all nodes and to the operator, whose key is wrapped if the previous one was.
-    /// Returns `Refused` if that needs a wrap command and none is set.
+    /// Fails as [`ClusterDir::wraps_operators_key`] does.
     pub fn issue_to_all(&self, authority: &Authority, cluster: &Cluster, days: u32) -> Result<()> {
+        self.issue(authority, cluster, days, self.wraps_operators_key()?)
+    }
+
+    /// Returns true if the operator's next key must be wrapped. Returns `Refused` if no wrap command is set then.
+    pub fn wraps_operators_key(&self) -> Result<bool> {
         let before = fs::read(self.certificates().join(format!("{PERSON}.key")));
         let wraps = before.is_ok_and(|file| !wrap::is_plain(&file));
         let lacks_wrapping = wraps && !wrap::is_wanted();
@@ -244,7 +225,7 @@ impl ClusterDir {
             );
             return Err(OpError::new(ErrorKind::Refused, message));
         }
-        self.issue(authority, cluster, days, wraps)
+        Ok(wraps)
     }
 
     fn issue(&self, authority: &Authority, cluster: &Cluster, days: u32, wraps: bool) -> Result<()> {
@@ -282,15 +263,10 @@ impl ClusterDir {
         let cluster = self.cluster()?;
         let node = cluster.node(id)?;
         let own = &node.data_dir;
-        if own.join(identity::FILE_NAME).exists() {
-            let hint = "bundles are only for clusters that `hongbao cluster init` created";
-            let message =
-                format!("{id} has run in {}, and its disk must not be copied: {hint}", self.dir.display());
-            return Err(OpError::new(ErrorKind::Refused, message));
-        }
+        self.check_never_ran(node)?;
         RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
         let staged = self.dir.join(format!("{id}.packing"));
-        let bundle = self.dir.join(format!("{id}.tar"));
+        let bundle = self.bundle_file(id);
         let packed = self.stage(&cluster, node, &staged).and_then(|parts| {
             let own = self.inside(own)?;
             let packed = publish_with(&bundle, |archive| {
@@ -312,28 +288,37 @@ impl ClusterDir {
         packed.map(|()| bundle)
     }
 
+    /// Reads and wraps what [`ClusterDir::bundle`] would pack, and returns the bundle's path. It writes nothing.
+    pub fn try_bundle(&self, id: NodeId) -> Result<PathBuf> {
+        let cluster = self.cluster()?;
+        let node = cluster.node(id)?;
+        self.check_never_ran(node)?;
+        for (file, _) in node_files(&cluster, node)? {
+            self.inside(&file)?;
+        }
+        self.inside(&node.data_dir)?;
+        Ok(self.bundle_file(id))
+    }
+
+    fn bundle_file(&self, id: NodeId) -> PathBuf {
+        self.dir.join(format!("{id}.tar"))
+    }
+
+    fn check_never_ran(&self, node: &Node) -> Result<()> {
+        let id = node.id;
+        if node.data_dir.join(identity::FILE_NAME).exists() {
+            let hint = "bundles are only for clusters that `hongbao cluster init` created";
+            let message =
+                format!("{id} has run in {}, and its disk must not be copied: {hint}", self.dir.display());
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(())
+    }
+
     /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their
     /// paths there.
     fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
-        let mut files = Vec::new();
-        let read = |file: &Path| RealDisk.read(file).context(ErrorKind::NotFound, file.display());
-        let for_payouts = cluster.payout_secrets_of(node);
-        for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
-            let found = read(&secret)?;
-            let is_own = secret.ends_with(format!("{}.key", node.id));
-            let content = if is_own && !wrap::is_plain(&found) {
-                found
-            } else {
-                file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?
-            };
-            let is_for_browsers = secret.ends_with("edge.key") || secret.ends_with(format!("{OFFICE}.key"));
-            let certificate = (is_own || is_for_browsers).then(|| secret.with_extension("crt"));
-            for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {
-                files.push((file.clone(), read(&file)?));
-            }
-            files.push((secret, content));
-        }
-        files.extend(payout_files(cluster, node)?);
+        let files = node_files(cluster, node)?;
         let copy = |(file, content): (PathBuf, Vec<u8>)| {
             let part = self.inside(&file)?;
             let copy = staged.join(part);
@@ -349,6 +334,85 @@ impl ClusterDir {
         let inside = part.strip_prefix(&self.dir).map_err(|_| "name it by a path relative to cluster.toml");
         inside.context(ErrorKind::Invalid, format_args!("packing {}", part.display()))
     }
+}
+
+/// A new cluster, and the private halves of the keys that it names.
+struct Described {
+    cluster: Cluster,
+    session: SigningKey,
+    resource: SigningKey,
+}
+
+/// Describes a new cluster for `dir`, and checks it. It writes nothing.
+fn describe(
+    dir: &Path,
+    name: &str,
+    shape: Shape,
+    treasurers: u8,
+    payout: Option<Settings>,
+    insecure: bool,
+) -> Result<Described> {
+    if dir.join(CLUSTER_FILE).exists() {
+        let hint = "choose another directory, or pack its bundles again with `hongbao cluster bundle`";
+        let message = format!("{} holds a cluster already: {hint}", dir.display());
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
+    let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
+    let session = key()?;
+    let resource = key()?;
+    let Shape { nodes, kv, queue, spreads, office } = shape;
+    let mut cluster = Cluster {
+        name: name.to_owned(),
+        id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
+        session_public_key: session.verifying_key().to_text(),
+        resource_public_key: Some(resource.verifying_key().to_text()),
+        tls_dir: (!insecure).then(|| PathBuf::from(CERTIFICATES)),
+        admin_token_file: Some(PathBuf::from(ADMIN_TOKEN)),
+        treasurers,
+        history_key_file: Some(PathBuf::from(HISTORY_KEY)),
+        kv,
+        queue,
+        listeners: Listeners::default(),
+        raft: admin::config::Raft::default(),
+        payout,
+        office,
+        nodes,
+        skipped: Vec::new(),
+    };
+    cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
+    if spreads {
+        spread::over_all_voters(&mut cluster)?;
+        cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
+    }
+    Ok(Described { cluster, session, resource })
+}
+
+fn secret() -> Result<[u8; 32]> {
+    rng::secret_bytes().context(ErrorKind::Other, "generating a secret")
+}
+
+/// Returns a node's secrets and certificates, as its machine is to have them.
+fn node_files(cluster: &Cluster, node: &Node) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+    let mut files = Vec::new();
+    let read = |file: &Path| RealDisk.read(file).context(ErrorKind::NotFound, file.display());
+    let for_payouts = cluster.payout_secrets_of(node);
+    for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
+        let found = read(&secret)?;
+        let is_own = secret.ends_with(format!("{}.key", node.id));
+        let content = if is_own && !wrap::is_plain(&found) {
+            found
+        } else {
+            file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?
+        };
+        let is_for_browsers = secret.ends_with("edge.key") || secret.ends_with(format!("{OFFICE}.key"));
+        let certificate = (is_own || is_for_browsers).then(|| secret.with_extension("crt"));
+        for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {
+            files.push((file.clone(), read(&file)?));
+        }
+        files.push((secret, content));
+    }
+    files.extend(payout_files(cluster, node)?);
+    Ok(files)
 }
 
 /// Returns the back end's files as a node is to have them; none unless it is a payer.

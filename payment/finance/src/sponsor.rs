@@ -91,7 +91,8 @@ pub fn accounts(manifest: &Manifest) -> BTreeMap<u32, BTreeSet<String>> {
     accounts
 }
 
-fn find_sponsor(manifest: &Manifest, label: &str) -> Result<u32> {
+/// Returns the id of the sponsor that has this number or code in the budget.
+pub fn find_sponsor(manifest: &Manifest, label: &str) -> Result<u32> {
     let id = ticket::code::sponsor_id(label);
     if manifest.batches.iter().all(|batch| batch.sponsor_id != id) {
         return Err(FinanceError::UnknownSponsor(label.to_owned()));

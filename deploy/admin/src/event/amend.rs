@@ -24,7 +24,7 @@ use world::UnixMs;
 
 pub use self::backup::verify_backup;
 pub use self::lost_event::spent_slots;
-pub use self::recover::{Recovered, recover};
+pub use self::recover::{Recovered, recover, try_recover};
 pub use self::reinstate::{Reinstate, ReinstateRequest, Reinstated, reinstate};
 pub use self::request::{AmendRequest, amend, push_base, switch};
 pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};

@@ -99,6 +99,17 @@ impl BuildDir {
         PayoutLog::new(Arc::clone(&self.disk), &self.path)
     }
 
+    /// Checks that [`BuildDir::install_secrets`] can read and wrap a node's keys. It writes nothing.
+    pub fn check_secrets(
+        &self,
+        node: NodeId,
+        roles: &BTreeSet<NodeRole>,
+        wrap_command: Option<&str>,
+    ) -> Result<()> {
+        self.check_deployable()?;
+        self.key_files(node, roles, wrap_command).map(drop)
+    }
+
     /// Installs the secrets of this build that a node's roles need, and deletes the others. `data_dir` must
     /// be on this machine. Keys are wrapped by `wrap_command`, if given.
     pub fn install_secrets(

@@ -15,7 +15,7 @@ use ticket::control::FORMAT;
 use ticket::digest::Digest;
 use ticket::manifest::{Signed, encode};
 use ticket::resources::{FILE_BYTES_MAX, FILES_MAX, ResourceFile, ResourceManifest, ResourceRecord};
-use ticket::sign::SigningKey;
+use ticket::sign::{SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 use world::{NodeId, ZoneId};
 
@@ -115,12 +115,42 @@ impl ResourceDir {
     /// missing files are sent, so a repeat catches up a node that was down. `Conflict` if the version exists with
     /// other content, `Refused` if fewer than two zones have all files.
     pub async fn publish(&self, connected: &Connected) -> Result<Published> {
-        let ResourcesReport { revision, mut record } = connected.get("/v1/resources").await?;
+        let ResourcesReport { revision, record } = connected.get("/v1/resources").await?;
+        let published = self.distribute(connected, record, false).await?;
+        let request = ResourcesRequest { revision, step: ResourceStep::Publish(self.signed.clone()) };
+        change(connected, &request).await.map(|_| published)
+    }
+
+    /// Returns what [`ResourceDir::publish`] would return if every node that answers took the files. It sends none.
+    pub async fn try_publish(&self, connected: &Connected) -> Result<Published> {
+        let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
+        let key = connected.cluster.resource_public_key.as_ref();
+        let key = key.and_then(|key| VerifyingKey::parse(key).ok());
+        let SignedManifest { manifest, signature } = &self.signed;
+        if key.is_none_or(|key| key.verify(ResourceManifest::DOMAIN, manifest.as_bytes(), signature).is_err())
+        {
+            let message = "the signing key is not that of resource_public_key in cluster.toml: pass that key with --key";
+            return Err(OpError::new(ErrorKind::Unverified, message));
+        }
+        self.distribute(connected, record, true).await
+    }
+
+    /// Checks the version against `record`, and sends its files. A `dry_run` only asks whether the nodes answer.
+    async fn distribute(
+        &self,
+        connected: &Connected,
+        mut record: ResourceRecord,
+        dry_run: bool,
+    ) -> Result<Published> {
         let digest = Digest::of(self.signed.manifest.as_bytes());
         let oldest = record.versions.keys().next().copied();
         record.add(&self.manifest, digest).context(ErrorKind::Conflict, "nothing was published")?;
         let nodes = connected.cluster.nodes_with_files();
-        let mut answers = join_all(nodes.iter().map(|node| self.push_to(connected, node))).await;
+        let mut answers = if dry_run {
+            join_all(nodes.iter().map(|node| connected.reach(node))).await
+        } else {
+            join_all(nodes.iter().map(|node| self.push_to(connected, node))).await
+        };
         if answers.iter().all(Result::is_err) {
             return Err(answers.swap_remove(0).expect_err("every answer is an error"));
         }
@@ -149,8 +179,7 @@ impl ResourceDir {
             let hint = "fix the problems below and repeat the command";
             format!("fewer than two zones have all files: {hint}\n{}", reasons.join("\n"))
         })?;
-        let request = ResourcesRequest { revision, step: ResourceStep::Publish(self.signed.clone()) };
-        change(connected, &request).await.map(|_| published)
+        Ok(published)
     }
 
     async fn push_to(&self, connected: &Connected, node: &Node) -> Result<()> {

@@ -140,13 +140,7 @@ pub fn write<'a>(
     Box::pin(async move {
         let sources = money.sources();
         let build = &money.build;
-        let key = SigningKey::load(&*build.disk, &build.path.join("keys/sign.key"));
-        let key = key.context(ErrorKind::Denied, "reading sign.key")?;
-        check_replaceable(build, path)?;
-        let Refunded { record, .. } = Refunded::read(&*sources.kv, build.manifest.build).await?;
-        if let Some(record) = &record {
-            build.check_event(record)?;
-        }
+        let (key, record) = prepare(money, path).await?;
         let report = money.reconcile(connected).await?;
         let subject = Subject {
             record: record.as_ref(),
@@ -158,6 +152,24 @@ pub fn write<'a>(
         archive::write(sources, subject, &key, path).await.map_err(|error| about(path, error))?;
         open(build, path)
     })
+}
+
+/// Makes the checks with which [`write()`] begins. It neither reconciles nor writes.
+pub async fn check_write(money: &Money, path: &Path) -> Result<()> {
+    prepare(money, path).await.map(drop)
+}
+
+/// Checks that an event can be archived at `path`, and returns finance's key and the event's record.
+async fn prepare(money: &Money, path: &Path) -> Result<(SigningKey, Option<EventRecord>)> {
+    let build = &money.build;
+    let key = SigningKey::load(&*build.disk, &build.path.join("keys/sign.key"));
+    let key = key.context(ErrorKind::Denied, "reading sign.key")?;
+    check_replaceable(build, path)?;
+    let Refunded { record, .. } = Refunded::read(&*money.sources().kv, build.manifest.build).await?;
+    if let Some(record) = &record {
+        build.check_event(record)?;
+    }
+    Ok((key, record))
 }
 
 /// Refuses to replace anything but an archive of this build. Another event's may be its only copy.

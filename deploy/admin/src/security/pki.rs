@@ -65,8 +65,15 @@ pub struct Issued {
 }
 
 impl Authority {
-    /// Creates a CA for the cluster of this name. `Conflict` if the folder already holds one.
+    /// Creates a CA for the cluster of this name. Fails as [`Authority::check_create`] does.
     pub fn create(dir: &Path, cluster: &str) -> Result<Authority, OpError> {
+        Authority::check_create(dir, cluster)?;
+        RealDisk.create_dir_all(dir).context(ErrorKind::Other, format_args!("making {}", dir.display()))?;
+        Authority::begin(dir, cluster, "")
+    }
+
+    /// Checks that a CA can be created. `Conflict` if the folder already holds one.
+    pub fn check_create(dir: &Path, cluster: &str) -> Result<()> {
         ErrorKind::Conflict.unless(!dir.join("ca.key").exists(), || {
             format!(
                 "{} already holds a certificate authority: use `hongbao tls issue` to issue certificates \
@@ -74,8 +81,7 @@ impl Authority {
                 dir.display()
             )
         })?;
-        RealDisk.create_dir_all(dir).context(ErrorKind::Other, format_args!("making {}", dir.display()))?;
-        Authority::begin(dir, cluster, "")
+        check_cluster_name(cluster)
     }
 
     /// Opens the authority in a folder. `NotFound` if there is none.
@@ -115,12 +121,7 @@ impl Authority {
 
     /// Generates a CA key, and trusts it in addition to the certificates `before`.
     fn begin(dir: &Path, cluster: &str, before: &str) -> Result<Authority> {
-        ErrorKind::Invalid.unless(is_name(cluster), || {
-            format!(
-                "the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and \
-                 ._@-"
-            )
-        })?;
+        check_cluster_name(cluster)?;
         let doing = "creating a certificate authority";
         let number = rng::secret_bytes().context(ErrorKind::Other, doing)?;
         // No two authorities have the same name: programs would try the wrong key.
@@ -132,12 +133,7 @@ impl Authority {
         let key = KeyPair::generate_for(KEYS).context(ErrorKind::Other, doing)?;
         let certificate = params.self_signed(&key).context(ErrorKind::Other, doing)?;
         let believed = format!("{}{before}", certificate.pem());
-        let was_wrapped = RealDisk.read(&dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
-        ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
-            "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps \
-             it"
-            .to_owned()
-        })?;
+        check_stays_wrapped(dir)?;
         let file = wrap::wrapped(&key.serialize_pem());
         let file = file.context(ErrorKind::Other, doing)?;
         // The certificate first: a key must not issue anything before it can be trusted.
@@ -154,13 +150,7 @@ impl Authority {
 
     /// Issues a certificate that is valid for `days`, and for these host names and IP addresses.
     pub fn issue(&self, subject: &Subject, hosts: &[String], days: u32) -> Result<Issued, OpError> {
-        let name = match subject {
-            Subject::Node { node, .. } => node.to_string(),
-            Subject::Person { name, .. } => name.clone(),
-        };
-        ErrorKind::Invalid.unless(is_person_name(&name), || {
-            format!("the name {name:?} cannot be used in a certificate: use only Chinese characters, letters, digits and ._@-")
-        })?;
+        let name = holder_name(subject)?;
         let doing = || format!("issuing a certificate for {name}");
         let mut params = parameters(&name, hosts, days)?;
         params.subject_alt_names.push(uri_name(&subject.uri(&self.cluster))?);
@@ -190,10 +180,23 @@ impl Authority {
     /// Replaces this CA with a new one. The old CA stays trusted until [`Authority::finish_rotation`]. Does
     /// nothing if a rotation is already under way.
     pub fn rotate(self) -> Result<Authority> {
+        if self.is_rotating() {
+            Ok(self)
+        } else {
+            Authority::begin(&self.dir, &self.cluster, &self.own_pem())
+        }
+    }
+
+    /// Makes the checks of [`Authority::rotate`], and writes nothing.
+    pub fn check_rotate(&self) -> Result<()> {
+        if self.is_rotating() { Ok(()) } else { check_stays_wrapped(&self.dir) }
+    }
+
+    /// Returns true if this CA has replaced another one that is still trusted.
+    pub fn is_rotating(&self) -> bool {
         let own = self.own_pem();
         // After an attempt that was stopped half-way a certificate without a key stands first.
-        let is_under_way = self.believed != own && self.believed.starts_with(&own);
-        if is_under_way { Ok(self) } else { Authority::begin(&self.dir, &self.cluster, &own) }
+        self.believed != own && self.believed.starts_with(&own)
     }
 
     /// Stops trusting every other CA, which invalidates the certificates that they issued.
@@ -217,6 +220,38 @@ impl Issued {
         write(&folder.join(format!("{name}.key")), key)?;
         write(&folder.join(format!("{name}.crt")), &self.certificate_pem)
     }
+}
+
+/// Checks that a cluster's name can be used in certificates.
+pub fn check_cluster_name(cluster: &str) -> Result<()> {
+    ErrorKind::Invalid.unless(is_name(cluster), || {
+        format!(
+            "the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and \
+                 ._@-"
+        )
+    })
+}
+
+/// Refuses to replace a wrapped CA key with a plain one.
+fn check_stays_wrapped(dir: &Path) -> Result<()> {
+    let was_wrapped = RealDisk.read(&dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
+    ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
+        "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps \
+             it"
+        .to_owned()
+    })
+}
+
+/// Returns the name of a certificate's holder. `Invalid` if no certificate can have it.
+pub fn holder_name(subject: &Subject) -> Result<String> {
+    let name = match subject {
+        Subject::Node { node, .. } => node.to_string(),
+        Subject::Person { name, .. } => name.clone(),
+    };
+    ErrorKind::Invalid.unless(is_person_name(&name), || {
+            format!("the name {name:?} cannot be used in a certificate: use only Chinese characters, letters, digits and ._@-")
+        })?;
+    Ok(name)
 }
 
 fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<()> {

@@ -29,6 +29,7 @@ use world::disk::RealDisk;
 use world::text::{grouped, printable};
 
 pub use self::diff::run as diff;
+use super::dry_run::{self, Marked};
 use super::event::{Consent, show_event};
 
 /// The inputs that an amendment changes.
@@ -65,6 +66,9 @@ pub struct PlanArgs {
     /// Number of threads; 0 means one per core
     #[arg(short, long, default_value_t = 0)]
     jobs: usize,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -93,8 +97,11 @@ pub async fn plan(args: PlanArgs, format: Format) -> Result<()> {
     let (connected, build) = args.place.open()?;
     build.check_deployable()?;
     let options = options(&connected, &build, &args.changed, &args.out).await?;
-    let summary =
-        planner::amend(&AmendOptions { nodes_per_zone: args.nodes_per_zone, jobs: args.jobs, ..options })?;
+    let options = AmendOptions { nodes_per_zone: args.nodes_per_zone, jobs: args.jobs, ..options };
+    if args.dry_run {
+        return try_plan(options, format);
+    }
+    let summary = planner::amend(&options)?;
     warn(&summary);
     warn_if_refused(&connected, &build, &args.out).await;
     print(format, &summary, |summary| {
@@ -103,6 +110,19 @@ pub async fn plan(args: PlanArgs, format: Format) -> Result<()> {
             format!("Next: `hongbao deploy push --build {out}`, then `hongbao deploy amend --build {out}`.");
         format!("{}\n\n{}\n{next}", diff::show(&summary.changes, &summary.timezone), show_minted(summary))
     })
+}
+
+fn try_plan(options: AmendOptions, format: Format) -> Result<()> {
+    let out = options.out.display().to_string();
+    if options.out.exists() {
+        let message = format!("{out} exists: name another directory with --out");
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
+    let summary = planner::try_amend(options)?;
+    warn(&summary);
+    let changes = diff::show(&summary.changes, &summary.timezone);
+    let text = format!("{changes}\n\nwould plan this amendment in {out}");
+    dry_run::report(format, serde_json::json!({ "out": out, "changes": summary.changes }), &text)
 }
 
 async fn options(
@@ -188,7 +208,9 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
         let preview = format!("{}\nthen: {}", show_request(&build, args.undo), show_event(&would.report));
         if args.dry_run {
             would.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
-            return print(format, &would, |_| format!("dry run: {preview}"));
+            return print(format, &Marked { dry_run: true, outcome: would }, |_| {
+                format!("dry run: {preview}")
+            });
         }
         args.consent.check(&event.event, Some(&build.manifest.event), async { Ok(preview) }).await?;
     }
@@ -203,7 +225,7 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
     if is_in_force && !args.dry_run {
         load_instant(&connected, &build).await;
     }
-    print(format, &outcome, |outcome| {
+    print(format, &Marked { dry_run: args.dry_run, outcome }, |Marked { outcome, .. }| {
         format!("{}\n{}", show_event(&outcome.report), show_outcome(outcome, &build, request.undo))
     })
 }

@@ -27,6 +27,7 @@ use world::NodeId;
 use world::disk::RealDisk;
 use world::text::{grouped, printable};
 
+use super::dry_run;
 use super::event::{Consent, duration};
 
 /// Default time to wait for the nodes to free their disks.
@@ -44,6 +45,9 @@ pub enum ArchiveCommand {
         /// File to write. It may replace only an archive of the same event
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check that an archive was signed by finance and is unaltered, and show its id and totals
     Verify {
@@ -92,7 +96,7 @@ fn kinds() -> PossibleValuesParser {
 /// altered.
 pub async fn run(command: ArchiveCommand, format: Format) -> Result<()> {
     match command {
-        ArchiveCommand::Archive { place, out } => write(&place, &out, format).await,
+        ArchiveCommand::Archive { place, out, dry_run } => write(&place, &out, dry_run, format).await,
         ArchiveCommand::Verify { file, key } => {
             let key = VerifyingKey::load(&RealDisk, &key).context(ErrorKind::Invalid, "reading the key")?;
             show(&archive::verify(&RealDisk, &file, &key)?, &file, format).await
@@ -101,11 +105,15 @@ pub async fn run(command: ArchiveCommand, format: Format) -> Result<()> {
     }
 }
 
-async fn write(place: &Place, out: &Path, format: Format) -> Result<()> {
+async fn write(place: &Place, out: &Path, dry_run: bool, format: Format) -> Result<()> {
     let (connected, build) = place.open()?;
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
     let kv = &*money.sources().kv;
     deletion::check_kept(kv, build.manifest.build).await?;
+    if dry_run {
+        archive::check_write(&money, out).await?;
+        return dry_run::report_file(format, out, &format!("the archive of event {}", build.title()));
+    }
     super::catch_up::if_behind(&connected, &build).await?;
     let written = archive::write(&money, &connected, out).await?;
     let unpaid = Balances::read(&*written, build.manifest.build).await?.unpaid();

@@ -16,6 +16,8 @@ use shell::output::{Format, print, table};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
+use super::dry_run;
+
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
     /// Show the newest commands, with caller, time, reason and outcome
@@ -47,6 +49,9 @@ pub(super) enum AuditCommand {
         file: PathBuf,
         #[command(flatten)]
         target: Target,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -74,15 +79,19 @@ pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
                 format!("verified {} entries: none was removed or altered", grouped(entries as u64))
             })
         }
-        AuditCommand::Export { file, target } => {
+        AuditCommand::Export { file, target, dry_run } => {
             let lines = joined(&target, Some(&*file).filter(|file| RealDisk.exists(file))).await?;
+            let entries = lines.len();
+            let shown = json!({ "file": file.display().to_string(), "entries": entries });
+            if dry_run {
+                dry_run::check_file(&file)?;
+                let text = format!("{} would hold {} entries", file.display(), grouped(entries as u64));
+                return dry_run::report(format, shown, &text);
+            }
             let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
             let written = RealDisk.publish(&file, text.as_bytes());
             written.context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
-            let entries = lines.len();
-            print(format, &json!({ "file": file.display().to_string(), "entries": entries }), |_| {
-                format!("{} holds {} entries", file.display(), grouped(entries as u64))
-            })
+            print(format, &shown, |_| format!("{} holds {} entries", file.display(), grouped(entries as u64)))
         }
     }
 }

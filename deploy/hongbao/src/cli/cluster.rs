@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use admin::config::{DATA_GROUPS_MAX, Kv, Node, Office, PARTITIONS_MAX, Queue};
+use admin::config::{Cluster, DATA_GROUPS_MAX, Kv, Node, Office, PARTITIONS_MAX, Queue};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::NodeRole;
 use clap::{Args, Subcommand};
 use shell::cluster_dir::ports::{PortChoice, Ports};
 use shell::cluster_dir::{self, ClusterDir, Purpose, Shape};
 use shell::options::DIR_VARIABLE;
-use shell::output::{Format, print};
+use shell::output::{Format, print, table};
 use shell::progress::for_each_node;
 use world::NodeId;
 use world::disk::RealDisk;
+
+use super::dry_run;
 
 /// Lowest port that a process without privileges can bind.
 const UNPRIVILEGED_PORT_MIN: u16 = 1024;
@@ -47,12 +49,18 @@ pub(super) enum ClusterCommand {
         /// Shell command that the node runs to decrypt its keys
         #[arg(long, requires = "wrap_command")]
         unwrap_command: Option<String>,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Pack the bundles again, after a change to cluster.toml or after `deploy keys`
     Bundle {
         /// Directory that `cluster init` made
         #[arg(long, env = DIR_VARIABLE)]
         dir: PathBuf,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -203,6 +211,7 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
             treasurers,
             wrap_command,
             unwrap_command,
+            dry_run,
         } => {
             let certificate = office.certificate()?;
             let office = office.table(&ports, &nodes)?;
@@ -214,13 +223,19 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
             }
             let name = dir.file_name().and_then(OsStr::to_str).unwrap_or("hongbao");
             let shape = Shape { office, ..groups.shape(nodes) };
+            if dry_run {
+                return show_described(&ClusterDir::try_create(&dir, name, shape, treasurers)?, &dir, format);
+            }
             let made = ClusterDir::create(&dir, name, shape, treasurers, None, Purpose::Production)?;
             if let Some([chain, key]) = certificate {
                 made.install_office_certificate(chain.as_bytes(), &key)?;
             }
             made
         }
-        ClusterCommand::Bundle { dir } => ClusterDir::load(&dir)?,
+        ClusterCommand::Bundle { dir, dry_run: true } => {
+            return try_bundles(&ClusterDir::load(&dir)?, format);
+        }
+        ClusterCommand::Bundle { dir, dry_run: false } => ClusterDir::load(&dir)?,
     };
     let cluster = made.cluster()?;
     let office = cluster.office_urls();
@@ -233,6 +248,31 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
         let office = office.first().map(|url| format!("\nThe office will be at {url}")).unwrap_or_default();
         format!("{}\n{next}{office}", bundles.join("\n"))
     })
+}
+
+/// Shows the cluster that `cluster init` would create.
+fn show_described(cluster: &Cluster, dir: &Path, format: Format) -> Result<()> {
+    let rows = cluster.nodes.iter().map(|node| {
+        let roles: Vec<String> = node.roles.iter().map(ToString::to_string).collect();
+        [node.id.to_string(), roles.join(" "), node.edge.clone(), node.admin.clone()]
+    });
+    let text = format!(
+        "would write cluster.toml, secrets, certificates and bundles to {}\n{}",
+        dir.display(),
+        table(&["node", "roles", "edge", "admin"], rows)
+    );
+    let shown = serde_json::json!({ "nodes": cluster.nodes, "office": cluster.office_urls() });
+    dry_run::report(format, shown, &text)
+}
+
+fn try_bundles(made: &ClusterDir, format: Format) -> Result<()> {
+    let cluster = made.cluster()?;
+    let mut bundles = Vec::new();
+    for node in &cluster.nodes {
+        bundles.push(made.try_bundle(node.id)?.display().to_string());
+    }
+    let text: String = bundles.iter().map(|bundle| format!("would pack {bundle}\n")).collect();
+    dry_run::report(format, serde_json::json!({ "bundles": bundles, "office": cluster.office_urls() }), &text)
 }
 
 #[cfg(test)]

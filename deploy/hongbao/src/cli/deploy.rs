@@ -25,9 +25,11 @@ use ticket::id::FileNo;
 use ticket::manifest::{Manifest, Roster};
 use ticket::money::yuan;
 use world::disk::RealDisk;
+use world::subject::PersonRole;
 use world::text::grouped;
 use world::{NodeId, ZoneId};
 
+use super::dry_run;
 use super::event::{self, Change, Consent, duration, in_ms, show_event};
 
 const NOT_DEPLOYED: &str = "this build has not been deployed, so it cannot be activated yet\n\
@@ -45,6 +47,9 @@ pub enum DeployCommand {
         /// Install the keys for this node only
         #[arg(long)]
         node: Option<NodeId>,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Copy keys and ticket files to all zones, verify them, and load the amounts for instant credit
     Push {
@@ -52,6 +57,9 @@ pub enum DeployCommand {
         place: Place,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check the build, book the sponsors' money, and open the event
     Activate {
@@ -62,6 +70,9 @@ pub enum DeployCommand {
         /// Skip this safety check; may be repeated
         #[arg(long, value_name = "GUARD", value_parser = guards())]
         accept: Vec<Accept>,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
@@ -140,15 +151,18 @@ impl Times {
 
 pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
     match command {
-        DeployCommand::Keys { place, node } => install_keys(&place, node, format),
-        DeployCommand::Push { place, why } => {
+        DeployCommand::Keys { place, node, dry_run } => install_keys(&place, node, dry_run, format),
+        DeployCommand::Push { place, why, dry_run } => {
             let (connected, build) = place.open_deployable()?;
+            if dry_run {
+                return Box::pin(try_push(&connected, &build, format)).await;
+            }
             Box::pin(push(&why.give(connected), &build, format)).await
         }
-        DeployCommand::Activate { place, times, accept, consent, why } => {
+        DeployCommand::Activate { place, times, accept, dry_run, consent, why } => {
             let (connected, build) = place.open_deployable()?;
             let accept = accept.into_iter().collect();
-            activate(&why.give(connected), &build, times, &accept, &consent, format).await
+            activate(&why.give(connected), &build, times, &accept, &consent, dry_run, format).await
         }
         DeployCommand::Amend(args) => Box::pin(super::amend::deploy(args, format)).await,
         DeployCommand::Close { change, grace } => {
@@ -190,6 +204,23 @@ async fn push(connected: &Connected, named: &BuildDir, format: Format) -> Result
     Ok(())
 }
 
+/// Shows how many files a push would send to each node.
+async fn try_push(connected: &Connected, named: &BuildDir, format: Format) -> Result<()> {
+    node::dry_run::check_role(connected, PersonRole::Operator).await?;
+    let money = Money::connect(connected, named).await?;
+    admin::money::deletion::check_kept(&*money.sources().kv, named.manifest.build).await?;
+    let successor = successor(connected, named).await;
+    let build = successor.as_ref().unwrap_or(named);
+    let (copies, warnings) = build.try_push(connected).await?;
+    warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
+    let rows = copies.iter().map(|NodeCopies { node, expected, verified, .. }| {
+        [node.to_string(), expected.to_string(), verified.to_string(), (expected - verified).to_string()]
+    });
+    let files = table(&["node", "files expected", "verified", "to send"], rows);
+    let text = format!("would send the missing keys and files of event {}\n{files}", build.title());
+    dry_run::report(format, serde_json::json!({ "nodes": copies }), &text)
+}
+
 /// Returns the directory that has replaced this one in the active event. Warns if it cannot be found.
 async fn successor(connected: &Connected, named: &BuildDir) -> Option<BuildDir> {
     let (event, _) = admin::event::active(connected).await.ok()?;
@@ -206,7 +237,7 @@ async fn successor(connected: &Connected, named: &BuildDir) -> Option<BuildDir> 
 }
 
 /// Installs the keys for every node that it can. It warns of failures, and needs two zones to succeed.
-fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<()> {
+fn install_keys(place: &Place, only: Option<NodeId>, dry_run: bool, format: Format) -> Result<()> {
     let (connected, build) = place.open_deployable()?;
     // The named edition's keys are installed too: a restored snapshot may still run it.
     let successor = logged_successor(&build.path).map(|found| announce(&build.path, found));
@@ -217,9 +248,14 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     // Only the file says where a node's keys go, and how they are wrapped.
     connected.check_file_has(|known| only.map_or(!known.only_stores(), |node| node == known.id))?;
     nodes.retain(|known| connected.is_in_file(known) && only.is_none_or(|node| node == known.id));
-    let outcomes = for_each_node(&nodes, "nodes have their keys", |node| {
+    let done = if dry_run { "nodes are checked" } else { "nodes have their keys" };
+    let outcomes = for_each_node(&nodes, done, |node| {
         editions.iter().try_for_each(|build| {
-            build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())
+            let wrap_command = node.wrap_command.as_deref();
+            if dry_run {
+                return build.check_secrets(node.id, &node.roles, wrap_command);
+            }
+            build.install_secrets(node.id, &node.roles, &node.data_dir, wrap_command)
         })
     });
     for (node, outcome) in nodes.iter().zip(outcomes) {
@@ -241,6 +277,10 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     }
     let is_wrapped = connected.cluster.nodes.iter().any(|node| node.wrap_command.is_some());
     let shown = serde_json::json!({ "installed": installed });
+    if dry_run {
+        let text = format!("would install the build's keys for {} nodes", installed.len());
+        return dry_run::report(format, shown, &text);
+    }
     print(format, &shown, |_| show_installed(installed.len(), is_wrapped))
 }
 
@@ -290,23 +330,33 @@ async fn activate(
     times: Times,
     accept: &BTreeSet<Accept>,
     consent: &Consent,
+    dry_run: bool,
     format: Format,
 ) -> Result<()> {
     let report = connected.event().await?;
     if let Some(event) = report.event.as_ref().filter(|event| event.build == build.manifest.build) {
         build.check_event(event)?;
+        let outcome = EventOutcome { report, changed: false, warnings: Vec::new() };
+        if dry_run {
+            return dry_run::report(format, &outcome, &show_event(&outcome.report));
+        }
         // The answer to the activation may have been lost.
         build.note_begun();
-        let outcome = EventOutcome { report, changed: false, warnings: Vec::new() };
         return print(format, &outcome, |it| format!("nothing changed: {}", show_event(&it.report)));
     }
-    let preview = async {
+    let trial = async || -> Result<_> {
         let would = try_activate(connected, build, times, accept, true).await?;
         would.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
-        Ok(format!("{}\nthen: {}", show_plan(&build.manifest), show_event(&would.report)))
+        let preview = format!("{}\nthen: {}", show_plan(&build.manifest), show_event(&would.report));
+        Ok((would, preview))
     };
     let event = &build.manifest.event;
-    consent.check(event, Some(event), preview).await?;
+    if dry_run {
+        consent.check_meant(event, Some(event))?;
+        let (would, preview) = trial().await?;
+        return dry_run::report(format, would, &(preview + dry_run::approval_line(connected)));
+    }
+    consent.check(event, Some(event), async { Ok(trial().await?.1) }).await?;
     let outcome = try_activate(connected, build, times, accept, false).await?;
     outcome.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
     print(format, &outcome, |outcome| show_event(&outcome.report))

@@ -20,10 +20,12 @@ use payment::refund;
 use sheet::time::{self, TimeError};
 use shell::options::{Target, newest};
 use shell::output::{Format, confirm, print};
-use ticket::control::EventRecord;
+use ticket::control::{EventRecord, EventState};
 use ticket::money::yuan;
 use world::UnixMs;
 use world::text::grouped;
+
+use super::dry_run;
 
 #[derive(Debug, Args)]
 pub struct Consent {
@@ -45,12 +47,8 @@ impl Consent {
         built: Option<&str>,
         preview: impl Future<Output = Result<String>>,
     ) -> Result<()> {
+        self.check_meant(active, built)?;
         let named = [self.event.as_deref(), built];
-        if let Some(other) = named.into_iter().flatten().find(|named| *named != active) {
-            let message =
-                format!("this command would affect event {active}, not {other}; nothing was changed");
-            return Err(OpError::new(ErrorKind::Refused, message));
-        }
         ErrorKind::Invalid.unless(!self.yes || named != [None, None], || {
             format!("--yes needs the event's id: add --event {active} if you mean that event")
         })?;
@@ -63,6 +61,17 @@ impl Consent {
         })?;
         confirm("event's id", active)
     }
+
+    /// Refuses if the caller has named another event than `active`. It asks nothing.
+    pub fn check_meant(&self, active: &str, built: Option<&str>) -> Result<()> {
+        let named = [self.event.as_deref(), built];
+        if let Some(other) = named.into_iter().flatten().find(|named| *named != active) {
+            let message =
+                format!("this command would affect event {active}, not {other}; nothing was changed");
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug, Args)]
@@ -72,6 +81,9 @@ pub struct Change {
     /// Build directory of the event, instead of --event
     #[arg(long)]
     build: Option<PathBuf>,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -144,22 +156,29 @@ pub(crate) fn in_ms(length: Duration) -> u64 {
 pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let connected = change.target.connect()?;
     let build = change.build.map(|dir| newest(&connected, &dir)).transpose()?;
-    if let Some(build) = build.as_ref().filter(|_| matches!(step, Step::Resume)) {
+    if let Some(build) = build.as_ref().filter(|_| matches!(step, Step::Resume) && !change.dry_run) {
         super::catch_up::if_behind(&connected, build).await?;
     }
     let (event, is_past) = meant(&connected, build.as_ref(), &step).await?;
     let request = EventRequest { build: Some(event.build), ..change.because.request(&event, step) };
-    let preview = async {
+    let trial = async || -> Result<_> {
         let would = EventRequest { dry_run: true, ..request.clone() };
         let after = admin::event::change(&connected, would).await?;
-        Ok(format!(
-            "{}\nthen: {}",
-            standing(&connected, &event).await?,
-            change_sentence(&after.report, is_past)
-        ))
+        let before = standing(&connected, &event).await?;
+        let preview = format!("{before}\nthen: {}", change_sentence(&after.report, is_past));
+        Ok((after, preview))
     };
     let built = build.as_ref().map(|build| build.manifest.event.as_str());
-    change.consent.check(&event.event, built, preview).await?;
+    if change.dry_run {
+        change.consent.check_meant(&event.event, built)?;
+        let (after, mut preview) = trial().await?;
+        let reopens = matches!(request.step, Step::Resume) && event.state == EventState::Closed;
+        if reopens || matches!(request.step, Step::Close { .. }) {
+            preview += dry_run::approval_line(&connected);
+        }
+        return dry_run::report(format, after, &preview);
+    }
+    change.consent.check(&event.event, built, async { Ok(trial().await?.1) }).await?;
     let has_ttl = matches!(request.step, Step::Pause { ttl_ms: Some(_) });
     let outcome = admin::event::change(&connected, request).await?;
     if has_ttl && !outcome.changed {

@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::refund_error;
+use admin::text::event_title;
 use clap::Subcommand;
 use finance::error::FinanceError;
 use finance::ledger::LedgerKind;
 use finance::source::Source;
+use payment::winners::Winners;
 use sheet::error::WriteError;
 use sheet::table::FileKind;
 use shell::language;
@@ -21,6 +23,7 @@ use shell::output::Format;
 use world::text::Language;
 
 pub(super) use self::source::Origin;
+use super::dry_run;
 
 #[derive(Debug, Subcommand)]
 pub enum ExportCommand {
@@ -67,6 +70,17 @@ pub enum ExportCommand {
 /// Runs `export`. Exits with 3 if the build was never activated, and 8 if its packets do not match the books.
 pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
     match command {
+        ExportCommand::Winners { origin, out } if origin.dry_run => {
+            FileKind::of(&out).map_err(failure)?;
+            try_export(&origin.open().await?, &out, "the winners", format).await
+        }
+        ExportCommand::Statement { origin, out, sponsor } if origin.dry_run => {
+            statement::try_run(&origin.open().await?, &out, sponsor.as_deref(), format).await
+        }
+        ExportCommand::Ledger { origin, out, .. } if origin.dry_run => {
+            LedgerKind::of(&out).map_err(failure)?;
+            try_export(&origin.open().await?, &out, "the ledger", format).await
+        }
         ExportCommand::Winners { origin, out } => {
             let kind = FileKind::of(&out).map_err(failure)?;
             let source = Source { language: language_of_headers(&out), ..origin.open().await? };
@@ -82,6 +96,19 @@ pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
             ledger::run(&source, &out, kind, detail, format).await
         }
     }
+}
+
+/// Prints that an export would write `what` to a file.
+async fn try_export(source: &Source, out: &Path, what: &str, format: Format) -> Result<()> {
+    check_books(source).await?;
+    let event = event_title(&source.manifest.event, &source.name);
+    dry_run::report_file(format, out, &format!("{what} of event {event}"))
+}
+
+/// Checks that the build was activated, and that the caller may read its books.
+async fn check_books(source: &Source) -> Result<()> {
+    let begun = Winners::begin(&*source.kv, &*source.queue, &source.manifest).await;
+    begun.map(drop).map_err(failure)
 }
 
 /// Returns the language of a table's headers. Scripts rely on those of a CSV file, so no locale changes them.

@@ -24,6 +24,7 @@ use ticket::control::EventState;
 use ticket::id::{BuildId, KeyId};
 use world::NodeId;
 
+use super::dry_run::Marked;
 use super::event::warn_of_silent;
 use super::events::build_named;
 
@@ -132,7 +133,9 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
                 "\npackets of a revoked node wait for reconcile, which credits those in the node's journal";
         }
         if operation.dry_run {
-            return print(format, &report, |_| shell::names::show(&preview));
+            return print(format, &Marked { dry_run: true, outcome: report }, |_| {
+                shell::names::show(&preview)
+            });
         }
         eprintln!("{preview}");
         confirm(&format!("word {verb}"), verb)?;

@@ -23,6 +23,8 @@ use shell::output::{Format, print, table};
 use world::net::{Net, TcpNet};
 use world::{GroupId, NodeId};
 
+use super::dry_run;
+
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
     /// Check the write-ahead files of a node's Raft log, and show where they are damaged
@@ -37,6 +39,9 @@ pub enum LogCommand {
         /// Confirm that the machine lost power, so the record is an unfinished write and not corruption
         #[arg(long)]
         yes: bool,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Record in cluster.toml that all nodes skip a log entry that crashes them
     Skip {
@@ -53,6 +58,9 @@ pub enum LogCommand {
         /// Confirm that the skipped write is lost, even if it was acknowledged
         #[arg(long)]
         yes: bool,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         target: Target,
     },
@@ -62,8 +70,12 @@ pub enum LogCommand {
 pub async fn run(command: &LogCommand, format: Format) -> Result<()> {
     match command {
         LogCommand::Inspect { dir } => inspect(dir, format),
-        LogCommand::Trim { dir, yes } => trim(dir, *yes, format),
-        LogCommand::Skip { node, group, index, reason, yes, target } => {
+        LogCommand::Trim { dir, dry_run: true, .. } => try_trim(dir, format),
+        LogCommand::Trim { dir, yes, dry_run: false } => trim(dir, *yes, format),
+        LogCommand::Skip { node, group, index, target, dry_run: true, .. } => {
+            try_skip((target, *node), (*group, *index), format).await
+        }
+        LogCommand::Skip { node, group, index, reason, yes, target, dry_run: false } => {
             skip_entry((target, *node), (*group, *index), reason, *yes, format).await
         }
     }
@@ -144,19 +156,45 @@ fn show(files: &[WalFile], dir: &Path) -> String {
     table(&["file", "bytes", "intact records", "damage"], rows)
 }
 
+/// Returns a line for each damaged file.
+fn planned_cuts(files: &[WalFile]) -> String {
+    let lines = files.iter().filter_map(|file| {
+        let from = file.damage?.from;
+        Some(format!("{} would be cut off at {from} of {} bytes", file.name, file.length))
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn try_trim(dir: &Path, format: Format) -> Result<()> {
+    let log = log_dir(dir)?;
+    let files = wal::inspect(&log).map_err(failure)?;
+    let mut cuts = Vec::new();
+    for file in &files {
+        let Some(Damage { from, kind, .. }) = file.damage else { continue };
+        if matches!(kind, Kind::Followed { .. }) {
+            let (looks, cure) = advice(kind, dir);
+            let message = format!("the record at byte {from} of {} is {looks}: use {cure}", file.name);
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        cuts.push(json!({ "file": file.name, "length": from, "cut_bytes": file.length - from }));
+    }
+    let text = if cuts.is_empty() {
+        format!("{}: every record is readable", log.display())
+    } else {
+        planned_cuts(&files)
+    };
+    dry_run::report(format, json!({ "dir": log.display().to_string(), "cuts": cuts }), &text)
+}
+
 fn trim(dir: &Path, yes: bool, format: Format) -> Result<()> {
     let log = log_dir(dir)?;
     let files = wal::inspect(&log).map_err(failure)?;
     let damaged: Vec<WalFile> = files.into_iter().filter(|file| file.damage.is_some()).collect();
     ErrorKind::Refused.unless(yes || damaged.is_empty(), || {
-        let would = damaged.iter().filter_map(|file| {
-            let from = file.damage?.from;
-            Some(format!("{} would be cut off at {from} of {} bytes", file.name, file.length))
-        });
         format!(
             "{}; nothing was changed. If this record was acknowledged, cutting it off loses that write. Add --yes \
              only if you know that this machine lost power while it was written",
-            would.collect::<Vec<_>>().join("\n")
+            planned_cuts(&damaged)
         )
     })?;
     let cuts = wal::trim(&log).map_err(failure)?;
@@ -184,10 +222,7 @@ async fn skip_entry(
 ) -> Result<()> {
     let file = target.file()?;
     let cluster = Cluster::load(&file)?;
-    ErrorKind::NotFound.unless(cluster.groups().contains(&group), || {
-        let groups: Vec<String> = cluster.groups().iter().map(ToString::to_string).collect();
-        format!("there is no group {group}: this cluster has {}", groups.join(", "))
-    })?;
+    check_group(&cluster, group)?;
     check_stopped(&cluster).await?;
     let found = look(&cluster.node(node)?.data_dir, group, index);
     // Logs may have different entries at one place, of which one was committed.
@@ -218,6 +253,32 @@ async fn skip_entry(
              then start the nodes. A node without them is refused. Each node logs whether it skips the entry.\n{}",
             lines(&skipped).trim_end()
         )
+    })
+}
+
+/// Checks all but the entry itself, because opening a log writes to its files.
+async fn try_skip(
+    (target, node): (&Target, NodeId),
+    (group, index): (GroupId, u64),
+    format: Format,
+) -> Result<()> {
+    let file = target.file()?;
+    let cluster = Cluster::load(&file)?;
+    check_group(&cluster, group)?;
+    check_stopped(&cluster).await?;
+    log_dir(&cluster.node(node)?.data_dir)?;
+    let file = file.display().to_string();
+    let text = format!(
+        "would record in {file} that all nodes skip entry {index} of {group}. To see that entry, repeat this \
+         command without --dry-run and without --yes"
+    );
+    dry_run::report(format, json!({ "file": file, "changed": false }), &text)
+}
+
+fn check_group(cluster: &Cluster, group: GroupId) -> Result<()> {
+    ErrorKind::NotFound.unless(cluster.groups().contains(&group), || {
+        let groups: Vec<String> = cluster.groups().iter().map(ToString::to_string).collect();
+        format!("there is no group {group}: this cluster has {}", groups.join(", "))
     })
 }
 

@@ -17,9 +17,11 @@ use shell::options::Target;
 use shell::output::{Format, print, table};
 use shell::progress::Meter;
 use world::clock::SystemClock;
+use world::subject::PersonRole;
 use world::text::grouped;
 use world::{Clock, ZoneId};
 
+use super::dry_run;
 use super::snapshot::{Made, NewCluster, START, failed, length, receive};
 
 #[derive(Debug, Subcommand)]
@@ -42,6 +44,9 @@ pub(super) enum MoneySnapshotCommand {
         file: PathBuf,
         #[command(flatten)]
         target: Target,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check a snapshot, and show what it holds
     Verify {
@@ -67,7 +72,11 @@ pub(super) async fn run(command: MoneyCommand, format: Format) -> Result<()> {
         MoneyCommand::CatchUp(args) => return Box::pin(super::catch_up::run(args, format)).await,
     };
     let (file, contents) = match command {
-        MoneySnapshotCommand::Save { file, target } => {
+        MoneySnapshotCommand::Save { file, target, dry_run: true } => {
+            node::dry_run::check_role(&target.connect()?, PersonRole::Operator).await?;
+            return dry_run::report_file(format, &file, "a snapshot of the cluster");
+        }
+        MoneySnapshotCommand::Save { file, target, dry_run: false } => {
             let connected = target.connect()?;
             let contents =
                 snapshot::save(&connected, |pieces| receive(&file, pieces, snapshot::verify)).await?;
@@ -128,6 +137,10 @@ fn verify(file: &Path) -> Result<Contents> {
 
 async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
     let contents = verify(file)?;
+    if new.dry_run {
+        let state = format!("as of {}", format.time(contents.saved_ms, ""));
+        return new.try_make(json!(contents), &state, format);
+    }
     let now = SystemClock::new().now();
     let shape = |cluster: &mut Cluster| {
         let configured = Layout::of(cluster);

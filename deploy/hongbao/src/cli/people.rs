@@ -26,6 +26,7 @@ use world::subject::PersonRole;
 use world::text::printable;
 use world::wrap;
 
+use super::dry_run;
 use super::event::standing;
 
 /// Time that a node gets for an approval before the next is asked too. A waiting command uses the approval at once,
@@ -58,6 +59,9 @@ pub(super) enum PersonCommand {
         target: Target,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Print a one-time link by which a person gets a token in the browser
     Invite(Invite),
@@ -69,6 +73,9 @@ pub(super) enum PersonCommand {
         target: Target,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -86,6 +93,9 @@ pub(super) struct Invite {
     target: Target,
     #[command(flatten)]
     why: Why,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -97,6 +107,9 @@ pub(super) struct Decline {
     /// Reason for the requester and the journal
     #[arg(long)]
     reason: Option<String>,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -107,6 +120,9 @@ pub(super) struct Approve {
     target: Target,
     #[command(flatten)]
     why: Why,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -137,23 +153,24 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
             let digest = Digest::of(token.as_bytes());
             print(format, &json!({ "digest": digest }), |_| digest.to_string())
         }
-        PersonCommand::Add { name, role, digest, days, target, why } => {
+        PersonCommand::Add { name, role, digest, days, target, why, dry_run } => {
             let request = PersonRequest { name, role, token: digest, days, revision: None };
-            put(&why.give(target.connect()?), request, format).await
+            put(&why.give(target.connect()?), request, dry_run, format).await
         }
         PersonCommand::Invite(args) => invite(args, format).await,
-        PersonCommand::Revoke { name, target, why } => {
+        PersonCommand::Revoke { name, target, why, dry_run } => {
             let connected = why.give(target.connect()?);
             let person = people(&connected).await?.remove(&name);
             let Some(Person { role, token, .. }) = person else {
-                return cancel_invitation(&connected, name, format).await;
+                return cancel_invitation(&connected, name, dry_run, format).await;
             };
-            put(&connected, PersonRequest { name, role, token, days: 0, revision: None }, format).await
+            put(&connected, PersonRequest { name, role, token, days: 0, revision: None }, dry_run, format)
+                .await
         }
     }
 }
 
-async fn invite(Invite { name, role, days, target, why }: Invite, format: Format) -> Result<()> {
+async fn invite(Invite { name, role, days, target, why, dry_run }: Invite, format: Format) -> Result<()> {
     let connected = why.give(target.connect()?);
     let office = connected.cluster.office_urls().into_iter().next().context(
         ErrorKind::Invalid,
@@ -162,6 +179,14 @@ async fn invite(Invite { name, role, days, target, why }: Invite, format: Format
     )?;
     let code = new_code()?;
     let request = InviteRequest { name, role, days, code: Digest::of(code.as_bytes()) };
+    if dry_run {
+        let InviteRequest { name, code: token, .. } = request;
+        let person = PersonRequest { name: name.clone(), role, token, days, revision: None };
+        node::dry_run::check_person(&connected, &person).await?;
+        let text =
+            format!("would print a link to {office}, by which {name} gets the role {role} for {days} days");
+        return dry_run::report(format, json!({ "name": name, "role": role, "days": days }), &text);
+    }
     let Invitation { name, expires_ms, .. } = send_invitation(&connected, &request).await?;
     let link = format!("{office}#invite={code}");
     let until = format.time(expires_ms, &format.timezone(&connected).await);
@@ -175,7 +200,12 @@ async fn invite(Invite { name, role, days, target, why }: Invite, format: Format
     print(format, &shown, |_| link.clone())
 }
 
-async fn cancel_invitation(connected: &Connected, name: String, format: Format) -> Result<()> {
+async fn cancel_invitation(connected: &Connected, name: String, dry_run: bool, format: Format) -> Result<()> {
+    if dry_run {
+        node::dry_run::check_cancellation(connected, &name).await?;
+        let text = format!("would cancel the invitation of {name}");
+        return dry_run::report(format, json!({ "cancelled": name }), &text);
+    }
     let request = InviteRequest { name, role: PersonRole::Viewer, days: 0, code: Digest([0; 32]) };
     let Invitation { name, .. } = send_invitation(connected, &request).await?;
     print(format, &json!({ "cancelled": name }), |_| format!("{name} is no longer invited"))
@@ -191,7 +221,10 @@ async fn people(connected: &Connected) -> Result<BTreeMap<String, Person>> {
     connected.get("/v1/people").await
 }
 
-async fn put(connected: &Connected, request: PersonRequest, format: Format) -> Result<()> {
+async fn put(connected: &Connected, request: PersonRequest, dry_run: bool, format: Format) -> Result<()> {
+    if dry_run {
+        return try_put(connected, &request, format).await;
+    }
     let answer = connected.call_any(|_| false, Method::PUT, "/v1/people", json_body(&request)?).await;
     let person: Person =
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao person list`"))?;
@@ -204,6 +237,21 @@ async fn put(connected: &Connected, request: PersonRequest, format: Format) -> R
             format!("{name} has the role {} for {days} days; this takes effect within a second", person.role)
         }
     })
+}
+
+async fn try_put(connected: &Connected, request: &PersonRequest, format: Format) -> Result<()> {
+    node::dry_run::check_person(connected, request).await?;
+    let PersonRequest { name, role, days, .. } = request;
+    let mut text = match days {
+        0 => format!("would revoke the token of {name}, who has the role {role}"),
+        _ => format!("would give {name} the role {role} for {days} days"),
+    };
+    // The first treasurer has nobody to ask.
+    let has_treasurer = people(connected).await?.values().any(|person| person.role == PersonRole::Treasurer);
+    if has_treasurer && *role == PersonRole::Treasurer && *days > 0 {
+        text += dry_run::approval_line(connected);
+    }
+    dry_run::report(format, json!({ "name": name, "role": role, "days": days }), &text)
 }
 
 /// Returns what a request asks for, with its event's name.
@@ -241,9 +289,17 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
 
 /// Approves another treasurer's request. Exits with 3 if it does not exist, 4 if it is not waiting for
 /// approval, and 5 if it is the caller's own.
-pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: Format) -> Result<()> {
+pub(super) async fn approve(
+    Approve { id, target, why, dry_run, yes }: Approve,
+    format: Format,
+) -> Result<()> {
     let connected = why.give(target.connect()?);
     let (id, asked) = find(list(&connected).await?, &id)?;
+    if dry_run {
+        node::dry_run::check_approval(&connected, &id, &asked).await?;
+        let text = format!("would approve the request of {} to {}", asked.asked_by, shown_deed(&asked));
+        return dry_run::report(format, &asked, &text);
+    }
     if !yes {
         let Approval { reason, asked_by, .. } = &asked;
         eprintln!("{asked_by} asks to {}", shown_deed(&asked));
@@ -272,9 +328,14 @@ pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: F
 }
 
 /// Declines a request. Exits with 3 if it does not exist, and 4 if it has been used.
-pub(super) async fn decline(Decline { id, target, reason }: Decline, format: Format) -> Result<()> {
+pub(super) async fn decline(Decline { id, target, reason, dry_run }: Decline, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let (id, asked) = find(list(&connected).await?, &id)?;
+    if dry_run {
+        node::dry_run::check_decline(&connected, &id, &asked).await?;
+        let text = format!("would decline the request of {} to {}", asked.asked_by, shown_deed(&asked));
+        return dry_run::report(format, &asked, &text);
+    }
     let request = DeclineRequest { reason: reason.unwrap_or_default() };
     let path = format!("/v1/approvals/{id}/decline");
     let declined: Approval =

@@ -26,7 +26,10 @@ use shell::options::{Target, Why};
 use shell::output::{Format, columns, confirm, print, table};
 use ticket::opening::Opening;
 use world::UnixMs;
+use world::subject::PersonRole;
 use world::text::grouped;
+
+use super::dry_run;
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
@@ -42,6 +45,9 @@ pub enum QueueCommand {
         target: Target,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Delete dead letters so that the event can be refunded; their users are not paid
     ///
@@ -53,6 +59,9 @@ pub enum QueueCommand {
         /// Reason to record in the journal
         #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         reason: String,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
@@ -90,20 +99,40 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
             let time = |at_ms| format.time(UnixMs(at_ms), &timezone);
             print(format, &peek(&queue, &args, time).await?, show_messages)
         }
-        QueueCommand::Redrive { target, why } => {
+        QueueCommand::Redrive { target, dry_run: true, .. } => try_redrive(&target.connect()?, format).await,
+        QueueCommand::Redrive { target, why, dry_run: false } => {
             let connected = why.give(target.connect()?);
             let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/redrive", Bytes::new()).await;
             let redriven: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
             let sentence = format!("{} dead letters are delivered again", grouped(redriven));
             print(format, &json!({ "redriven": redriven }), |_| sentence)
         }
-        QueueCommand::Purge { target, reason, yes } => {
+        QueueCommand::Purge { target, dry_run: true, .. } => try_purge(&target.connect()?, format).await,
+        QueueCommand::Purge { target, reason, dry_run: false, yes } => {
             let purged = purge(&target.connect()?, reason, yes).await?;
             print(format, &json!({ "purged": purged }), |_| {
                 format!("{} dead letters are purged", grouped(purged))
             })
         }
     }
+}
+
+async fn try_redrive(connected: &Connected, format: Format) -> Result<()> {
+    let dead = node::dry_run::count_redrive(connected, &queue_of(connected).await?).await?;
+    let text = format!("would deliver {} dead letters again", grouped(dead));
+    dry_run::report(format, json!({ "redriven": dead }), &text)
+}
+
+async fn try_purge(connected: &Connected, format: Format) -> Result<()> {
+    node::dry_run::check_role(connected, PersonRole::Treasurer).await?;
+    let (_, letters) = node::event::dead_letters::first(&queue_of(connected).await?).await?;
+    let stake = letters.stake;
+    let mut text = format!("would purge {} dead letters", grouped(stake.packets));
+    if stake.packets > 0 {
+        text += &format!(": users were promised {stake}, and would never be paid");
+        text += dry_run::approval_line(connected);
+    }
+    dry_run::report(format, json!({ "purged": stake.packets, "purged_fen": stake.fen }), &text)
 }
 
 async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> {

@@ -20,8 +20,10 @@ use shell::output::{Format, print, table};
 use ticket::control::FORMAT;
 use ticket::resources::{ResourceManifest, ResourceRecord};
 use world::NodeId;
+use world::subject::PersonRole;
 use world::text::grouped;
 
+use super::dry_run;
 use super::event::{duration, in_ms};
 
 /// Time that a node may take to read all of its files.
@@ -51,6 +53,9 @@ pub(super) enum ResourceCommand {
         target: Target,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Show the versions, who gets them, and which nodes have them
     Status(Target),
@@ -71,6 +76,9 @@ pub(super) enum ResourceCommand {
         target: Target,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Withdraw the newest version before its first rollout, which frees its number
     Withdraw {
@@ -80,6 +88,9 @@ pub(super) enum ResourceCommand {
         target: Target,
         #[command(flatten)]
         why: Why,
+        /// Show what would happen, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Make the nodes verify all of their files; exit code 8 if a node lacks one or does not answer
     Verify(Target),
@@ -89,59 +100,38 @@ pub(super) enum ResourceCommand {
 /// meanwhile, and 7 if fewer than two zones have all files or the version cannot be withdrawn.
 pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> {
     match command {
-        ResourceCommand::Publish { folder, version, wifi_only, min_app_version, key, target, why } => {
+        ResourceCommand::Publish {
+            folder,
+            version,
+            wifi_only,
+            min_app_version,
+            key,
+            target,
+            why,
+            dry_run,
+        } => {
             let key = target.signing_key(key, ClusterDir::resource_key_file)?;
             let files = Vec::new();
             let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version, files };
-            let published =
-                ResourceDir::load(&folder, manifest, &key)?.publish(&why.give(target.connect()?)).await?;
-            warn(&published);
-            print(format, &published, |published| {
-                let files = grouped(published.files as u64);
-                let bytes = grouped(published.size_bytes);
-                let nodes = published.nodes.len();
-                let next =
-                    format!("`hongbao resource rollout {version} --percent 100` gives it to all users");
-                format!("version {version}: {files} file(s) with {bytes} bytes on {nodes} nodes; {next}")
-            })
+            let resources = ResourceDir::load(&folder, manifest, &key)?;
+            publish(&why.give(target.connect()?), &resources, dry_run, format).await
         }
-        ResourceCommand::Rollout { version, percent, spread, node_mbit, target, why } => {
-            let connected = why.give(target.connect()?);
-            let seen: ResourcesReport = connected.get("/v1/resources").await?;
+        ResourceCommand::Rollout { version, percent, spread, node_mbit, target, why, dry_run } => {
             let spread_ms = spread.map(in_ms);
             let node_bytes_per_s = node_mbit.map(|mbit| mbit * MBIT_BYTES);
             let step = RolloutStep { version, percent, spread_ms, node_bytes_per_s };
-            let request = ResourcesRequest { revision: seen.revision, step: ResourceStep::Rollout(step) };
-            let changed = change(&connected, &request).await?;
-            let (_, lacks) = held(&connected, &changed.record, false).await;
-            lacks.iter().for_each(|line| eprintln!("hongbao: {line}"));
-            let without = changed.record.percent_of(0);
-            if seen.record.percent_of(0) < without {
-                let cure = "roll out another one, or publish an earlier folder under a higher number";
-                eprintln!("hongbao: warning: {without} % of the users get no version now: {cure}");
-            }
-            print(format, &changed.record, |record| {
-                let reached = record.percent_of(version);
-                let outcome = format!("{reached} % of the users get version {version}");
-                if reached >= u64::from(percent) {
-                    return outcome;
-                }
-                let ahead = record
-                    .versions
-                    .iter()
-                    .filter(|(later, rollout)| version < **later && rollout.percent > 0);
-                let commands: Vec<String> = ahead
-                    .map(|(later, _)| format!("`hongbao resource rollout {later} --percent 0`"))
-                    .collect();
-                format!("{outcome}; later versions take precedence until you run {}", commands.join(" and "))
-            })
+            roll_out(&why.give(target.connect()?), step, dry_run, format).await
         }
-        ResourceCommand::Withdraw { version, target, why } => {
+        ResourceCommand::Withdraw { version, target, why, dry_run } => {
             let connected = why.give(target.connect()?);
             let ResourcesReport { revision, record } = connected.get("/v1/resources").await?;
             ErrorKind::NotFound.unless(record.versions.contains_key(&version), || {
                 format!("version {version} is not published, or is withdrawn: see `hongbao resource status`")
             })?;
+            if dry_run {
+                let after = node::dry_run::resources_after_withdrawal(&connected, version).await?;
+                return dry_run::report(format, after, &format!("would withdraw version {version}"));
+            }
             let request = ResourcesRequest { revision, step: ResourceStep::Withdraw(version) };
             print(format, &change(&connected, &request).await?.record, |_| {
                 format!("version {version} is withdrawn")
@@ -152,7 +142,64 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
     }
 }
 
-fn warn(published: &Published) {
+async fn publish(
+    connected: &Connected,
+    resources: &ResourceDir,
+    dry_run: bool,
+    format: Format,
+) -> Result<()> {
+    let published = if dry_run {
+        node::dry_run::check_role(connected, PersonRole::Operator).await?;
+        resources.try_publish(connected).await?
+    } else {
+        resources.publish(connected).await?
+    };
+    warn(&published, dry_run);
+    let version = published.version;
+    let files = grouped(published.files as u64);
+    let bytes = grouped(published.size_bytes);
+    let nodes = published.nodes.len();
+    let contents = format!("version {version}: {files} file(s) with {bytes} bytes on {nodes} nodes");
+    if dry_run {
+        return dry_run::report(format, &published, &format!("would publish {contents}"));
+    }
+    let next = format!("`hongbao resource rollout {version} --percent 100` gives it to all users");
+    print(format, &published, |_| format!("{contents}; {next}"))
+}
+
+async fn roll_out(connected: &Connected, step: RolloutStep, dry_run: bool, format: Format) -> Result<()> {
+    let RolloutStep { version, percent, .. } = step;
+    let seen: ResourcesReport = connected.get("/v1/resources").await?;
+    let record = if dry_run {
+        node::dry_run::resources_after_rollout(connected, &step).await?
+    } else {
+        let request = ResourcesRequest { revision: seen.revision, step: ResourceStep::Rollout(step) };
+        change(connected, &request).await?.record
+    };
+    let (_, lacks) = held(connected, &record, false).await;
+    lacks.iter().for_each(|line| eprintln!("hongbao: {line}"));
+    let get = if dry_run { "would get" } else { "get" };
+    let without = record.percent_of(0);
+    if seen.record.percent_of(0) < without {
+        let cure = "roll out another one, or publish an earlier folder under a higher number";
+        eprintln!("hongbao: warning: {without} % of the users {get} no version now: {cure}");
+    }
+    let reached = record.percent_of(version);
+    let mut text = format!("{reached} % of the users {get} version {version}");
+    if reached < u64::from(percent) {
+        let ahead =
+            record.versions.iter().filter(|(later, rollout)| version < **later && rollout.percent > 0);
+        let commands: Vec<String> =
+            ahead.map(|(later, _)| format!("`hongbao resource rollout {later} --percent 0`")).collect();
+        text += &format!("; later versions take precedence until you run {}", commands.join(" and "));
+    }
+    if dry_run {
+        return dry_run::report(format, &record, &text);
+    }
+    print(format, &record, |_| text)
+}
+
+fn warn(published: &Published, dry_run: bool) {
     for (node, reason) in &published.lacking {
         eprintln!("hongbao: {node} may lack files: {reason}; repeat the command when it is back");
     }
@@ -164,8 +211,9 @@ fn warn(published: &Published) {
         );
     }
     if let Some(oldest) = published.displaced {
+        let leaves = if dry_run { "would leave" } else { "has left" };
         eprintln!(
-            "hongbao: version {oldest} has left the list to make room for this one, and cannot be rolled out again"
+            "hongbao: version {oldest} {leaves} the list to make room for this one, and cannot be rolled out again"
         );
     }
 }

@@ -31,6 +31,7 @@ use world::{NodeId, UnixMs, ZoneId};
 
 use self::limits::Limit;
 use super::audit;
+use super::dry_run::Marked;
 use super::event::{Because, duration, in_ms, moment, warn_of_silent};
 use super::status::pause_warning;
 
@@ -273,7 +274,8 @@ pub async fn steer(
         }
     }
     let steered = send(steering.dry_run).await?;
-    print(format, &steered, |steered| sentence(steered, steering.dry_run))
+    let shown = Marked { dry_run: steering.dry_run, outcome: steered };
+    print(format, &shown, |shown| sentence(&shown.outcome, shown.dry_run))
 }
 
 /// Describes a consequence of a step that a person may not expect.

@@ -20,6 +20,7 @@ use admin::http::json_body;
 use clap::{Args, Subcommand};
 use http::Method;
 use serde::Serialize;
+use serde_json::json;
 use shell::options::{Target, Why};
 use shell::output::{Format, confirm, print, table};
 use ticket::countersign::without_countersignature;
@@ -29,6 +30,7 @@ use ticket::user::Login;
 use world::text::printable;
 use world::{NodeId, UnixMs};
 
+use super::dry_run;
 use super::user_id::find_user;
 
 // It holds users' tokens.
@@ -87,6 +89,9 @@ pub(super) struct Operation {
     target: Target,
     #[command(flatten)]
     why: Why,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -117,6 +122,9 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
             })?;
             let question = format!("users who logged in with {id} will have to log in again");
             let request = SessionsRequest::Retire { id };
+            if operation.dry_run {
+                return try_change(&connected, &question, &request, format).await;
+            }
             let report = change(&connected, operation.yes, (&question, "retire"), &request).await?;
             show(&connected, &report, &[], format)
         }
@@ -127,6 +135,9 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
             let question = format!("users without a session will be sent to {destination}");
             let connected = operation.connect()?;
             let request = SessionsRequest::SetLoginUrl { url };
+            if operation.dry_run {
+                return try_change(&connected, &question, &request, format).await;
+            }
             let report = change(&connected, operation.yes, (&question, "set"), &request).await?;
             show(&connected, &report, &[], format)
         }
@@ -142,6 +153,9 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
                 numbers.insert(find_user(&connected, login).await?.id);
             }
             let request = SessionsRequest::Revoke { users: numbers, tokens };
+            if operation.dry_run {
+                return try_change(&connected, &question, &request, format).await;
+            }
             let report = change(&connected, operation.yes, (&question, "revoke"), &request).await?;
             eprintln!("logged out: {whom}");
             show(&connected, &report, &[], format)
@@ -174,6 +188,18 @@ async fn change(
     }
     let answer = connected.call_any(|_| false, Method::POST, "/v1/sessions", json_body(request)?).await;
     answer.map_err(|error: OpError| error.if_unknown("look at `hongbao session keys list`, and repeat"))
+}
+
+/// Checks a change, and prints its `effect`.
+async fn try_change(
+    connected: &Connected,
+    effect: &str,
+    request: &SessionsRequest,
+    format: Format,
+) -> Result<()> {
+    let record = node::dry_run::sessions_after(connected, request).await?;
+    let text = format!("after this command, {}", printable(effect));
+    dry_run::report(format, json!({ "record": record }), &text)
 }
 
 #[derive(Serialize)]

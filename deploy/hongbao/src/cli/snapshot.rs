@@ -28,7 +28,7 @@ use node::cluster::snapshot::{NewDisk, PIECES_WAITING_MAX, voters_among};
 use node::process::storage::{RocksStorage, Storage};
 use replica::restore::SnapshotBootstrap;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use shell::options::Target;
 use shell::output::{Format, print};
 use tokio::sync::mpsc;
@@ -39,6 +39,8 @@ use world::clock::SystemClock;
 use world::disk::{Disk, PartialDir, RealDisk, publish_with};
 use world::text::grouped;
 use world::{Clock, NodeId, ZoneId, rng};
+
+use super::dry_run;
 
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 
@@ -66,6 +68,9 @@ pub struct Save {
     /// NAME:PASSWORD of a user with the role root, if authentication is enabled
     #[arg(long, env = "HONGBAO_KV_USER", hide_env_values = true)]
     user: Option<String>,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -88,14 +93,22 @@ pub(super) struct NewCluster {
     /// First of the dev cluster's 30 ports [default: 7000]
     #[arg(long)]
     base_port: Option<u16>,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Runs `kv snapshot`. Exits with 3 if the file is missing, 4 if the directory is not empty, 5 if the user
 /// lacks the right, 6 if no member answers, and 8 if the file was altered or truncated.
 pub async fn run(command: SnapshotCommand, format: Format) -> Result<()> {
     match command {
+        SnapshotCommand::Save(args) if args.dry_run => {
+            // Without a receiver, the member stops after its first piece.
+            let ((), from) = save(&args, async |_| Ok(())).await?;
+            dry_run::report_file(format, &args.file, &format!("a snapshot from {from}"))
+        }
         SnapshotCommand::Save(args) => {
-            let (found, from) = save(&args).await?;
+            let (found, from) = save(&args, |pieces| receive(&args.file, pieces, read)).await?;
             show(&args.file, found, Some(from), format)
         }
         SnapshotCommand::Status { file } => {
@@ -195,8 +208,11 @@ pub(super) async fn receive<T: Send + 'static>(
     written.map_err(|error| failed(file, &error).with_cause(error))
 }
 
-/// Saves a snapshot, and returns its contents and the member that provided it.
-async fn save(args: &Save) -> Result<(Contents, NodeId)> {
+/// Hands a snapshot to `receive`, and returns its result and the member that provided the snapshot.
+async fn save<T, F: Future<Output = Result<T>>>(
+    args: &Save,
+    receive: impl Fn(mpsc::Receiver<Bytes>) -> F,
+) -> Result<(T, NodeId)> {
     let connected = args.target.connect()?;
     connected.look_up(|node| &node.etcd).await;
     let mut refusals = Vec::new();
@@ -205,7 +221,7 @@ async fn save(args: &Save) -> Result<(Contents, NodeId)> {
         let channel = world::net::channel(&connected.net, address).context(ErrorKind::Invalid, address)?;
         let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
         let fetched = fetch(channel, args.user.as_deref(), pieces);
-        let (fetched, received) = tokio::join!(fetched, receive(&args.file, arriving, read));
+        let (fetched, received) = tokio::join!(fetched, receive(arriving));
         let Err(status) = fetched else { return Ok((received?, node)) };
         let denied = [Code::Unauthenticated, Code::PermissionDenied, Code::InvalidArgument];
         ErrorKind::Denied.unless(!denied.contains(&status.code()), || {
@@ -253,6 +269,13 @@ fn signed<T>(message: T, token: Option<&AsciiMetadataValue>) -> Request<T> {
 async fn restore(args: &Restore, format: Format) -> Result<()> {
     let file = &args.file;
     let Contents { revision, .. } = read(&mut open(file)?).map_err(|error| failed(file, &error))?;
+    if args.new.dry_run {
+        return args.new.try_make(
+            json!({ "revision": revision }),
+            &format!("at revision {revision}"),
+            format,
+        );
+    }
     let now = SystemClock::new().now();
     let fill = async |cluster: &Cluster, disks: &[NewDisk], zone: ZoneId| {
         let holders = cluster.configured_holders(CONTROL_GROUP);
@@ -292,6 +315,26 @@ pub(super) struct Made {
 }
 
 impl NewCluster {
+    /// Checks the directory and the cluster's file, and prints what a restore would create. `contents` describes
+    /// the snapshot to programs, and `state` to people.
+    pub(super) fn try_make(&self, mut contents: Value, state: &str, format: Format) -> Result<()> {
+        let is_empty = fs::read_dir(&self.dir).is_ok_and(|mut entries| entries.next().is_none());
+        if self.dir.symlink_metadata().is_ok() && !is_empty {
+            return Err(self.in_the_way());
+        }
+        if let Some(file) = &self.cluster {
+            Cluster::load(file)?;
+        }
+        let dir = self.dir.display().to_string();
+        contents["dir"] = json!(dir);
+        dry_run::report(format, contents, &format!("would create a new cluster in {dir}, {state}"))
+    }
+
+    fn in_the_way(&self) -> OpError {
+        let cure = "choose a directory that does not exist yet";
+        OpError::new(ErrorKind::Conflict, format!("{} is not empty: {cure}", self.dir.display()))
+    }
+
     /// Creates a data directory for each storage node, and calls `fill` to put the groups into those of each
     /// zone. `change` may first edit the cluster's description.
     pub(super) async fn make(
@@ -300,16 +343,12 @@ impl NewCluster {
         fill: impl AsyncFn(&Cluster, &[NewDisk], ZoneId) -> Result<()>,
     ) -> Result<Made> {
         let making = || format!("making {}", self.dir.display());
-        let in_the_way = || {
-            let cure = "choose a directory that does not exist yet";
-            OpError::new(ErrorKind::Conflict, format!("{} is not empty: {cure}", self.dir.display()))
-        };
         if self.dir.is_dir() {
             // Fails when something is in it.
-            fs::remove_dir(&self.dir).map_err(|_| in_the_way())?;
+            fs::remove_dir(&self.dir).map_err(|_| self.in_the_way())?;
         }
         let partial = PartialDir::create(&self.dir).map_err(|error| match error.kind() {
-            io::ErrorKind::AlreadyExists => in_the_way(),
+            io::ErrorKind::AlreadyExists => self.in_the_way(),
             _ => OpError::new(ErrorKind::Other, format!("{}: {error}", making())),
         })?;
         let cluster = self.describe(partial.path(), change)?;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use admin::api::{NodeReport, RevokeRequest};
-use admin::config::PERSON;
+use admin::config::{Cluster, PERSON};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::security::pki::{Authority, PersonRole, Subject};
+use admin::security::pki::{self, Authority, PersonRole, Subject};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
 use http::Method;
@@ -22,7 +22,10 @@ use ticket::control::{Revocation, RevokedRecord};
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
 use world::net::Certificate;
+use world::text::printable;
 use world::{NodeId, UnixMs};
+
+use super::dry_run;
 
 #[derive(Debug, Subcommand)]
 pub enum TlsCommand {
@@ -56,6 +59,9 @@ pub struct Place {
     /// Cluster directory that `dev up` or `cluster init` created
     #[arg(long, env = DIR_VARIABLE)]
     dir: PathBuf,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -85,6 +91,9 @@ pub struct Revoke {
     /// Also revoke certificates that nodes are using, which disconnects those nodes
     #[arg(long)]
     force: bool,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -109,9 +118,22 @@ impl From<Certificate> for Shown {
 /// Runs `tls`. Exits with 3 if the directory has no cluster or no CA, and 4 if `init` finds a CA there.
 pub async fn run(command: TlsCommand, format: Format) -> Result<()> {
     match command {
-        TlsCommand::Init(Place { dir }) => {
+        TlsCommand::Init(Place { dir, dry_run }) => {
             let made = ClusterDir::load(&dir)?;
             let cluster = made.cluster()?;
+            if dry_run {
+                Authority::check_create(&made.authority(), &cluster.name)?;
+                made.wraps_operators_key()?;
+                let text = format!(
+                    "would create a CA, and issue certificates to {}",
+                    everybody(&cluster).join(", ")
+                );
+                return dry_run::report(
+                    format,
+                    json!({ "path": made.certificates().display().to_string() }),
+                    &text,
+                );
+            }
             let authority = Authority::create(&made.authority(), &cluster.name)?;
             made.issue_to_all(&authority, &cluster, CERTIFICATE_DAYS)?;
             say(
@@ -121,11 +143,15 @@ pub async fn run(command: TlsCommand, format: Format) -> Result<()> {
             )
         }
         TlsCommand::Issue(issue) => issue.run(format),
-        TlsCommand::Rotate { place: Place { dir }, finish } => {
+        TlsCommand::Rotate { place: Place { dir, dry_run }, finish } => {
             let made = ClusterDir::load(&dir)?;
             let authority = Authority::open(&made.authority())?;
-            let authority = if finish { authority.finish_rotation()? } else { authority.rotate()? };
             let file = made.certificates().join("ca.crt");
+            if dry_run {
+                let text = try_rotate(&authority, finish)?;
+                return dry_run::report(format, json!({ "path": file.display().to_string() }), text);
+            }
+            let authority = if finish { authority.finish_rotation()? } else { authority.rotate()? };
             let written = RealDisk.publish(&file, authority.certificate_pem().as_bytes());
             written.context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
             let next = if finish {
@@ -145,6 +171,25 @@ pub async fn run(command: TlsCommand, format: Format) -> Result<()> {
     }
 }
 
+/// Checks a step of a rotation, and says what it would do.
+fn try_rotate(authority: &Authority, finish: bool) -> Result<&'static str> {
+    if !finish {
+        authority.check_rotate()?;
+    }
+    Ok(match (finish, authority.is_rotating()) {
+        (false, false) => "would create a new CA, and go on trusting the old one",
+        (false, true) => "would create no CA, because a rotation is under way",
+        (true, true) => "would stop trusting the old CA, and all certificates that it has issued",
+        (true, false) => "would keep the CA, because no rotation is under way",
+    })
+}
+
+/// Returns the holders of the certificates that a command without names issues.
+fn everybody(cluster: &Cluster) -> Vec<String> {
+    let nodes = cluster.nodes.iter().map(|node| node.id.to_string());
+    nodes.chain(["operator".to_owned()]).collect()
+}
+
 fn say(format: Format, path: &Path, what: &str) -> Result<()> {
     let path = path.display().to_string();
     print(format, &json!({ "path": path }), |_| format!("{path} {what}"))
@@ -155,6 +200,12 @@ impl Issue {
         let made = ClusterDir::load(&self.place.dir)?;
         let cluster = made.cluster()?;
         let authority = Authority::open(&made.authority())?;
+        if self.place.dry_run {
+            let holders = self.holders(&made, &cluster)?;
+            let text = format!("would issue certificates for {} days to {}", self.days, holders.join(", "));
+            let path = made.path().display().to_string();
+            return dry_run::report(format, json!({ "path": path, "holders": holders }), &text);
+        }
         if self.names.is_empty() {
             made.issue_to_all(&authority, &cluster, self.days)?;
         }
@@ -171,6 +222,19 @@ impl Issue {
         }
         let what = "holds the new certificates and keys, in tls/ for nodes and in people/NAME/ for people";
         say(format, made.path(), &format!("{what}: copy them to each holder's `tls_dir`"))
+    }
+
+    /// Checks that each holder can get a certificate, and returns their names.
+    fn holders(&self, made: &ClusterDir, cluster: &Cluster) -> Result<Vec<String>> {
+        if self.names.is_empty() {
+            made.wraps_operators_key()?;
+            return Ok(everybody(cluster));
+        }
+        let holder = |name: &String| match name.parse::<NodeId>() {
+            Ok(node) => pki::holder_name(&cluster.node(node)?.subject()),
+            Err(_) => pki::holder_name(&self.person(name)?),
+        };
+        self.names.iter().map(holder).collect()
     }
 
     fn person(&self, name: &str) -> Result<Subject> {
@@ -211,6 +275,14 @@ impl Revoke {
             let cure = "issue new ones to these nodes first, or disconnect them with --force";
             format!("some of these certificates are in use by nodes ({}): {cure}", shown.join(", "))
         })?;
+        if self.dry_run {
+            node::dry_run::check_role(&connected, PersonRole::Operator).await?;
+            let lines = certificates
+                .values()
+                .map(|it| format!("would revoke the certificate of {}\n", printable(&it.name)));
+            let text: String = lines.collect();
+            return dry_run::report(format, json!({ "certificates": certificates }), &text);
+        }
         if !self.yes {
             certificates.values().for_each(|revocation| eprintln!("revoke {}?", revocation.name));
             confirm("word revoke", "revoke")?;

@@ -14,6 +14,8 @@ use shell::output::{Format, confirm, print, table};
 use world::text::{grouped, printable};
 use world::{NodeId, ZoneId};
 
+use super::dry_run::Marked;
+
 #[derive(Debug, Subcommand)]
 pub enum ZoneCommand {
     /// Show whether each zone is serving, degraded or lost, and what to do
@@ -78,7 +80,8 @@ async fn operate(operation: Operation, verb: &str, force: bool, format: Format) 
         confirm("zone's letter", &operation.zone.to_string())?;
     }
     let outcome = request(&connected, *zone, verb, ask(operation.dry_run)).await?;
-    print(format, &outcome, |outcome| sentence(outcome, verb, operation.dry_run))
+    let shown = Marked { dry_run: operation.dry_run, outcome };
+    print(format, &shown, |shown| sentence(&shown.outcome, verb, shown.dry_run))
 }
 
 fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {

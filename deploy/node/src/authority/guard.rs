@@ -129,13 +129,10 @@ impl Caller {
         ErrorKind::Unavailable.unless(least <= self.role || !self.may_be_treasurer, || {
             "this node cannot check your role: try again when two of three zones serve".to_owned()
         })?;
-        ErrorKind::Denied.unless(least <= self.role, || {
-            let Caller { name, role, .. } = self;
-            format!(
-                "the caller {name} has the role {role}, but this command needs the role {least}: see `hongbao \
-                 person list`"
-            )
-        })
+        if self.role < least {
+            return Err(people::lacks_role(&self.name, self.role, least));
+        }
+        Ok(())
     }
 }
 

@@ -76,10 +76,7 @@ pub(crate) async fn invite(kv: &dyn Kv, request: InviteRequest, by: &str, now: U
     let seen = records::get::<Record>(kv, &key).await?;
     let cancels = days == 0;
     match &seen {
-        None if cancels => {
-            let message = format!("there is no person {name}: see `hongbao person list`");
-            return Err(OpError::new(ErrorKind::NotFound, message));
-        }
+        None if cancels => return Err(nobody(&name)),
         // A late copy of the request must not make a used invitation new.
         Some(seen) if !cancels && seen.record.code == code => return Ok(seen.record.invitation.clone()),
         _ => {}
@@ -95,6 +92,15 @@ pub(crate) async fn invite(kv: &dyn Kv, request: InviteRequest, by: &str, now: U
     }
     journal::note([note]);
     Ok(record.invitation)
+}
+
+/// Checks that a person has an invitation that [`invite`] could cancel.
+pub(crate) async fn check_invited(kv: &dyn Kv, name: &str) -> Result<()> {
+    records::get::<Record>(kv, &key(name)).await?.map(drop).ok_or_else(|| nobody(name))
+}
+
+fn nobody(name: &str) -> OpError {
+    OpError::new(ErrorKind::NotFound, format!("there is no person {name}: see `hongbao person list`"))
 }
 
 async fn find(kv: &dyn Kv, code: &str, now: UnixMs) -> Result<Versioned<Record>> {

@@ -44,6 +44,14 @@ pub(crate) fn treasurers(people: &People) -> usize {
     people.values().filter(|person| person.record.role == PersonRole::Treasurer).count()
 }
 
+/// Returns the refusal for a caller whose role is below the one that a command needs.
+pub(crate) fn lacks_role(name: &str, role: PersonRole, least: PersonRole) -> OpError {
+    let message = format!(
+        "the caller {name} has the role {role}, but this command needs the role {least}: see `hongbao person list`"
+    );
+    OpError::new(ErrorKind::Denied, message)
+}
+
 /// Returns true if a person has the role and the token that a request gives.
 pub(crate) fn is_as_requested(person: &Person, request: &PersonRequest) -> bool {
     request.days > 0 && person.role == request.role && person.token == request.token

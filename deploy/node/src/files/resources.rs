@@ -162,9 +162,7 @@ impl ResourceStore {
             match &request.step {
                 ResourceStep::Publish(pushed) => drop(self.check(pushed, &mut next)?),
                 ResourceStep::Rollout(step) => roll_out(&mut next, step, now)?,
-                ResourceStep::Withdraw(version) => {
-                    next.withdraw(*version).context(ErrorKind::Refused, "nothing was withdrawn")?
-                }
+                ResourceStep::Withdraw(version) => withdraw(&mut next, *version)?,
             }
             if next == record {
                 return Ok(Update::Keep((ResourcesReport { revision, record }, None)));
@@ -194,7 +192,11 @@ fn contended() -> OpError {
     OpError::new(ErrorKind::Conflict, message)
 }
 
-fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Result<()> {
+pub fn withdraw(record: &mut ResourceRecord, version: u32) -> Result<()> {
+    record.withdraw(version).context(ErrorKind::Refused, "nothing was withdrawn")
+}
+
+pub fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Result<()> {
     let RolloutStep { version, percent, spread_ms, node_bytes_per_s } = *step;
     ErrorKind::Invalid.unless(percent <= 100, || {
         format!("the share of users must be at most 100 percent, not {percent}")

@@ -12,6 +12,7 @@ use admin::security::key_source::KeyLocation;
 use kvsvr::api::Kv;
 use ticket::control::SESSIONS_KEY;
 use ticket::login::{IssuerSettings, KeySource};
+use ticket::sessions::SessionRecord;
 use world::UnixMs;
 use world::net::WebUrl;
 
@@ -71,29 +72,33 @@ pub fn newer_feature(request: &SessionsRequest) -> Option<&'static str> {
     }
 }
 
-/// Changes the record. `Conflict` if an added key clashes with an existing one or others keep changing the
-/// record. `Refused` if nobody could log in afterwards, or if too much would be revoked.
+/// Returns the record as a request would leave it. `Conflict` if an added key clashes with an existing one.
+/// `Refused` if nobody could log in afterwards, or if too much would be revoked.
+pub fn after(record: &SessionRecord, request: &SessionsRequest, now: UnixMs) -> Result<SessionRecord> {
+    let mut next = record.clone();
+    let (kind, changed) = match request {
+        SessionsRequest::Add { id, key, .. } => (ErrorKind::Conflict, next.add(id, key)),
+        SessionsRequest::AddIssuer { id, issuer, .. } => {
+            validate(issuer)?;
+            (ErrorKind::Conflict, next.add_issuer(id, issuer))
+        }
+        SessionsRequest::SetLoginUrl { url } => {
+            let checked = url.as_deref().map_or(Ok(()), validate_login_url);
+            next.set_login_url(url.clone());
+            (ErrorKind::Invalid, checked)
+        }
+        SessionsRequest::Retire { id } => (ErrorKind::Refused, next.retire(id)),
+        SessionsRequest::Revoke { users, tokens } => (ErrorKind::Refused, next.revoke(users, tokens, now)),
+    };
+    changed.map_err(|reason| OpError::new(kind, reason))?;
+    Ok(next)
+}
+
+/// Changes the record. Fails as [`after`] does, and with `Conflict` if others keep changing the record.
 pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Result<SessionsReport> {
     let decide = |seen| async move {
         let SessionsReport { revision, record } = required(seen)?;
-        let mut next = record.clone();
-        let (kind, changed) = match request {
-            SessionsRequest::Add { id, key, .. } => (ErrorKind::Conflict, next.add(id, key)),
-            SessionsRequest::AddIssuer { id, issuer, .. } => {
-                validate(issuer)?;
-                (ErrorKind::Conflict, next.add_issuer(id, issuer))
-            }
-            SessionsRequest::SetLoginUrl { url } => {
-                let checked = url.as_deref().map_or(Ok(()), validate_login_url);
-                next.set_login_url(url.clone());
-                (ErrorKind::Invalid, checked)
-            }
-            SessionsRequest::Retire { id } => (ErrorKind::Refused, next.retire(id)),
-            SessionsRequest::Revoke { users, tokens } => {
-                (ErrorKind::Refused, next.revoke(users, tokens, now))
-            }
-        };
-        changed.map_err(|reason| OpError::new(kind, reason))?;
+        let next = after(&record, request, now)?;
         if next == record {
             return Ok(Update::Keep((SessionsReport { revision, record }, None)));
         }
@@ -132,7 +137,7 @@ mod tests {
 
     use kvsvr::testing::LocalKv;
     use ticket::id::UserId;
-    use ticket::sessions::{SessionKey, SessionRecord};
+    use ticket::sessions::SessionKey;
     use ticket::sign::SigningKey;
 
     use super::*;

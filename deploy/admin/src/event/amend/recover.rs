@@ -55,13 +55,26 @@ pub fn recover<'a>(
     out: &'a Path,
 ) -> BoxFuture<'a, Result<Recovered>> {
     Box::pin(async move {
-        let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-        let event = records::event_of(&kv, backup.manifest.build).await?.map(|event| event.record);
-        let unknown = format!("this cluster has no event of the build in {}", backup.path.display());
-        let event =
-            event.filter(|event| event.signer == backup.signer).context(ErrorKind::NotFound, unknown)?;
+        let event = event_of(connected, backup).await?;
         Recovery { connected, backup, event: &event, out, silent: BTreeSet::new() }.run().await
     })
+}
+
+/// Checks that [`recover`] could begin, and returns the manifest that it would recover. It writes nothing.
+pub async fn try_recover(connected: &Connected, backup: &BuildDir, out: &Path) -> Result<Manifest> {
+    let event = event_of(connected, backup).await?;
+    let mut recovery = Recovery { connected, backup, event: &event, out, silent: BTreeSet::new() };
+    backup.finance_key()?;
+    let (manifest, _) = recovery.fetch_manifest().await?;
+    recovery.check_free()?;
+    Ok(manifest)
+}
+
+async fn event_of(connected: &Connected, backup: &BuildDir) -> Result<EventRecord> {
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    let event = records::event_of(&kv, backup.manifest.build).await?.map(|event| event.record);
+    let unknown = format!("this cluster has no event of the build in {}", backup.path.display());
+    event.filter(|event| event.signer == backup.signer).context(ErrorKind::NotFound, unknown)
 }
 
 struct Recovery<'a> {
@@ -100,6 +113,12 @@ impl Recovery<'_> {
     }
 
     fn begin(&self) -> Result<()> {
+        self.check_free()?;
+        self.write(&self.out.join(UNFINISHED), self.event.manifest.to_string().as_bytes())
+    }
+
+    /// Checks that the new directory is absent, empty, or left by an earlier try.
+    fn check_free(&self) -> Result<()> {
         let disk = &*self.backup.disk;
         let mark = self.out.join(UNFINISHED);
         let digest = self.event.manifest.to_string();
@@ -108,7 +127,7 @@ impl Recovery<'_> {
             let message = format!("{} exists: name another directory with --out", self.out.display());
             return Err(OpError::new(ErrorKind::Conflict, message));
         }
-        self.write(&mark, digest.as_bytes())
+        Ok(())
     }
 
     async fn fetch_manifest(&mut self) -> Result<(Manifest, Secrets)> {

@@ -20,7 +20,7 @@ use super::BuildDir;
 use crate::config::Node;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::event::copies::NodeCopies;
+use crate::event::copies::{self, NodeCopies};
 
 const NODES_IN_FLIGHT: usize = 16;
 /// Files that one node is sent at once.
@@ -49,7 +49,7 @@ struct Push<'a> {
 
 impl BuildDir {
     /// Sends keys, roster and files to all reachable nodes in parallel. Only missing files are sent, so a
-    /// repeat catches up a node that was down. [`judge`](crate::event::copies::judge) says whether the copies
+    /// repeat catches up a node that was down. [`judge`](copies::judge) says whether the copies
     /// suffice. Fails if every node failed, with `Unknown` if any node's outcome is unknown.
     pub fn push<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Vec<NodeCopies>>> {
         self.push_showing(connected, &|_| {})
@@ -78,6 +78,22 @@ impl BuildDir {
             let named = nodes.iter().zip(answers);
             Ok(named.map(|(node, answer)| NodeCopies::new(node, &self.roster, answer)).collect())
         })
+    }
+
+    /// Makes the checks of [`BuildDir::push`], and sends nothing. Returns the copies that the nodes have now, and
+    /// the warnings that would remain. `Refused` if the nodes that answer are too few for two copies.
+    pub async fn try_push(&self, connected: &Connected) -> Result<(Vec<NodeCopies>, Vec<String>)> {
+        self.check_deployable()?;
+        self.check_holders(connected)?;
+        let nodes = connected.cluster.nodes_with_files();
+        let all: Vec<FileNo> = self.roster.files.iter().map(|file| file.no).collect();
+        let reached = join_all(nodes.iter().map(|node| connected.reach(node))).await;
+        let mut afterwards = Vec::new();
+        for (node, answer) in nodes.iter().zip(reached) {
+            afterwards.push(NodeCopies::new(node, &self.roster, answer.map(|()| all.clone())));
+        }
+        let warnings = copies::judge(&afterwards, &self.roster)?;
+        Ok((copies::ask(connected, &self.roster).await, warnings))
     }
 
     fn roster_request(&self) -> Result<Bytes> {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use admin::error::Result;
-use admin::event::amend::{Recovered, recover};
+use admin::event::amend::{Recovered, recover, try_recover};
 use clap::Args;
 use serde_json::json;
 use shell::hint::quoted;
@@ -12,6 +12,8 @@ use shell::options::Place;
 use shell::output::{Format, print};
 use world::text::grouped;
 
+use crate::cli::dry_run;
+
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
     #[command(flatten)]
@@ -19,12 +21,24 @@ pub struct RecoverArgs {
     /// Build directory to create. After an interruption, the same command continues it
     #[arg(long)]
     out: PathBuf,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub async fn run(args: RecoverArgs, format: Format) -> Result<()> {
     let (connected, backup) = args.place.open_deployable()?;
-    let Recovered { build, fetched_files, missing } = recover(&connected, &backup, &args.out).await?;
     let out = args.out.display().to_string();
+    if args.dry_run {
+        let edition = try_recover(&connected, &backup, &args.out).await?.edition();
+        let shown = json!({ "out": out, "build": edition.build, "amendment": edition.amendment });
+        return dry_run::report(
+            format,
+            shown,
+            &names::show(&format!("would recover plan {edition} in {out}")),
+        );
+    }
+    let Recovered { build, fetched_files, missing } = recover(&connected, &backup, &args.out).await?;
     let edition = build.manifest.edition();
     if !missing.is_empty() {
         eprintln!(

@@ -19,6 +19,9 @@ pub struct Origin {
     /// Read this file from `event archive`, instead of a cluster
     #[arg(long, value_name = "FILE")]
     archive: Option<PathBuf>,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 impl Origin {

@@ -11,8 +11,8 @@ use ticket::campaign::TaxRate;
 use ticket::money::{Fen, yuan};
 use world::text::grouped;
 
-use super::failure;
 use super::source::Origin;
+use super::{failure, try_export};
 
 #[derive(Debug, Args)]
 pub struct TaxArgs {
@@ -41,6 +41,9 @@ pub(super) async fn run(TaxArgs { origin, month, out, tax_percent }: TaxArgs, fo
     let rate = tax_percent.or(source.manifest.tax_rate());
     let rate = rate
         .context(ErrorKind::Invalid, "the event's script sets no tax_percent: add --tax-percent, like 20")?;
+    if origin.dry_run {
+        return try_export(&source, &out, &format!("the tax list for {month}"), format).await;
+    }
     let exported = tax::export(&source, &out, kind, month, rate).await.map_err(failure)?;
     for warning in warnings(&exported, source.has_backend) {
         eprintln!("hongbao: warning: {warning}");

@@ -48,6 +48,7 @@ pub(super) async fn run(
         "ceiling_fen": limits.ceiling,
         "until": rfc3339(limits.until),
         "delay_ms": delay_ms,
+        "dry_run": dry_run,
     });
     if dry_run {
         return print(format, &summary, |_| names::show(&format!("would follow {described}")));

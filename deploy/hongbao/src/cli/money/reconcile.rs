@@ -29,6 +29,7 @@ use world::text::grouped;
 use super::payouts::{Payouts, packets};
 use super::provider_statement::{self, StatementArgs};
 use super::{follow, time};
+use crate::cli::dry_run::DRY_RUN;
 use crate::cli::findings::describe;
 use crate::cli::{amendments, catch_up};
 
@@ -43,6 +44,7 @@ pub enum ReconcileCommand {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("paying").args(["release", "follow"]).multiple(true))]
+#[command(group = ArgGroup::new("changing").args(["credit", "release", "follow"]).multiple(true))]
 pub struct RunArgs {
     #[command(flatten)]
     place: Place,
@@ -70,8 +72,8 @@ pub struct RunArgs {
     /// China, payout.deadline_days ahead and a day after the last ticket expires]
     #[arg(long, value_name = "TIME", requires = "paying")]
     deadline: Option<String>,
-    /// Show what --release or --follow would ask to have approved, and change nothing
-    #[arg(long, requires = "paying")]
+    /// Show what --credit, --release or --follow would ask to have approved, and change nothing
+    #[arg(long, requires = "changing")]
     dry_run: bool,
     /// Check an earlier event that has been refunded, instead of the active one
     #[arg(long, conflicts_with = "credit")]
@@ -125,7 +127,9 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     }
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
-        catch_up::if_nothing_was_paid(&connected, &build).await;
+        if !args.dry_run {
+            catch_up::if_nothing_was_paid(&connected, &build).await;
+        }
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
         Box::pin(args.statement.compare(
             &money,
@@ -175,7 +179,7 @@ async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()>
 async fn check_and_credit(money: &Money, connected: &Connected, args: &RunArgs) -> Result<Reconciled> {
     let mut report = money.reconcile(connected).await?;
     let mut credited_now = None;
-    if args.credit {
+    if args.credit && !args.dry_run {
         let credited = money.credit_with_approval(connected, &mut report, &args.accept, &args.reason()).await;
         credited_now = defer_objection(credited)?;
     }
@@ -242,7 +246,7 @@ async fn conclude(
     if pays_out {
         payouts.sums = Some(release::sums(money, build.manifest.build).await?);
     }
-    let mut all = json!({ "report": with_ids, "credited_now": credited_now });
+    let mut all = json!({ "report": with_ids, "credited_now": credited_now, "dry_run": dry_run });
     payouts.add_to(&mut all);
     print(format, &all, |_| {
         let mut text = show(&report, &user_ids, credited_now, build);
@@ -252,6 +256,10 @@ async fn conclude(
         let is_said_below = matches!(objection, Some(Objection::Gap(_)));
         if !is_said_below && let Some(gap) = Gap::of(&report) {
             text.push_str(&format!("\nnot complete: {}", describe_gap(&gap)));
+        }
+        if dry_run && !release {
+            let pending = if objection.is_none() { report.totals.pending } else { 0 };
+            text.push_str(&format!("\nwould credit {} pending packets\n{DRY_RUN}", grouped(pending)));
         }
         text
     })?;
@@ -267,7 +275,9 @@ async fn conclude(
         None if release && !dry_run => {
             error.message += &format!("\nnothing was released; to release anyway, {add}")
         }
-        None if credit => error.message += &format!("\nnothing was credited; to credit anyway, {add}"),
+        None if credit && !dry_run => {
+            error.message += &format!("\nnothing was credited; to credit anyway, {add}")
+        }
         _ => {}
     }
     Err(error)

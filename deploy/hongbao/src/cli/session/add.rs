@@ -20,7 +20,8 @@ use world::disk::RealDisk;
 use world::net::TcpNet;
 use world::text::printable;
 
-use super::{NodeView, Operation, change, current, show, views};
+use super::{NodeView, Operation, change, current, show, try_change, views};
+use crate::cli::dry_run;
 
 /// Time for which the command waits until every node has tried to load a key set. Longer than one attempt.
 const LOADED_WITHIN: Duration = Duration::from_secs(15);
@@ -82,6 +83,10 @@ impl Add {
                 (question, SessionsRequest::AddIssuer { id, issuer, revision })
             }
         };
+        if self.operation.dry_run {
+            let effect = question + dry_run::approval_line(&connected);
+            return try_change(&connected, &effect, &request, format).await;
+        }
         let report = change(&connected, self.operation.yes, (&question, "add"), &request).await?;
         let views = if self.is_url() { self.first_attempts(&connected).await } else { Vec::new() };
         show(&connected, &report, &views, format)?;

@@ -21,6 +21,7 @@ use world::disk::{Disk, RealDisk};
 use world::text::Language;
 
 use super::chart::{Block, Page, heading};
+use crate::cli::dry_run;
 
 #[derive(Debug, Args)]
 pub struct TermsArgs {
@@ -29,6 +30,9 @@ pub struct TermsArgs {
     /// HTML file to write [default: standard output]
     #[arg(long)]
     out: Option<PathBuf>,
+    /// Show what would happen, and change nothing
+    #[arg(long, requires = "out")]
+    dry_run: bool,
 }
 
 /// The terms of one build.
@@ -70,6 +74,9 @@ pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
     let published = Published::of(&overview, deadline);
     let html = published.to_html()?;
     let Some(out) = &args.out else { return print(format, &published, |_| html.clone()) };
+    if args.dry_run {
+        return dry_run::report_file(format, out, &format!("the terms of {}", published.name));
+    }
     RealDisk
         .publish(out, html.as_bytes())
         .context(ErrorKind::Other, format_args!("writing {}", out.display()))?;
