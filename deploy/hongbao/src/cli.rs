@@ -150,7 +150,7 @@ enum Command {
     Console(console::ConsoleArgs),
     /// Check that machines, certificates, files and treasurers are ready for an event
     Doctor(doctor::Doctor),
-    /// Convert the settings and data of a stopped cluster that is older than release 0.1.0
+    /// Convert the settings and data of a stopped cluster that is older than version 0.1.0
     ///
     /// Copy the three voters' data directories to one machine first. The old files are kept, and an interrupted
     /// run can be repeated. The cluster's event is closed; its build can still be reconciled and refunded.
@@ -164,7 +164,7 @@ enum Command {
     /// Show and change the rules of the active event
     #[command(subcommand)]
     Rules(rules::RulesCommand),
-    /// Release the rest of a slot faster or slower
+    /// Issue the rest of a slot's packets faster or slower
     Pace(rules::Pace),
     /// Set how many packets a second each node may issue
     Quota(rules::Quota),
@@ -180,19 +180,19 @@ enum Command {
     /// Show the sponsors of the active event, and stop or resume one
     #[command(subcommand)]
     Sponsor(sponsor::SponsorCommand),
-    /// Check the books against the plan, and credit the packets that match
+    /// Check the books against the plan, credit packets, and release them for payment
     #[command(subcommand)]
     Reconcile(money::ReconcileCommand),
     /// Watch and steer the payments to winners
     #[command(subcommand)]
     Payout(payout::PayoutCommand),
-    /// Back up a running cluster with its books, or restore one
+    /// Back up a cluster with its books, restore one, and catch up after a restore
     #[command(subcommand)]
     Money(money_snapshot::MoneyCommand),
     /// End the event, and refund to the sponsors what was not credited
     #[command(subcommand)]
     Refund(money::RefundCommand),
-    /// Write an event's winners, sponsors' statements or ledger to files
+    /// Write an event's winners, sponsors' statements, ledger or tax list to files
     #[command(subcommand)]
     Export(export::ExportCommand),
     /// Verify the signature of a reconcile report
