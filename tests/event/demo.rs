@@ -36,6 +36,15 @@ fn number(report: &Value, pointer: &str) -> u64 {
         .unwrap_or_else(|| panic!("{pointer} is no number in {report}"))
 }
 
+/// Checks that the unreported packets are the whole difference between the two tables.
+fn check_zones_against_slots(report: &Value) {
+    let zones = report["zones"].as_array().expect("a list");
+    let by_zone = |field| zones.iter().map(|zone| number(zone, field)).sum::<u64>();
+    let unreported = number(report, "/packets/issued_unreported");
+    assert_eq!(by_zone("/skipped"), number(report, "/packets/skipped") + unreported);
+    assert_eq!(by_zone("/issued") + unreported, number(report, "/packets/issued"));
+}
+
 fn check_invariants(report: &Value) {
     let verdicts = report["invariants"].as_array().expect("a list");
     assert_eq!(verdicts.len(), 8);
@@ -46,6 +55,7 @@ fn check_invariants(report: &Value) {
 
 fn check(report: &Value) {
     check_invariants(report);
+    check_zones_against_slots(report);
     assert_eq!(number(report, "/budget_fen"), 5_290_756);
     let parts = ["/credited_fen", "/pending_fen", "/refunded_fen", "/unissued_fen"];
     assert_eq!(parts.iter().map(|part| number(report, part)).sum::<u64>(), 5_290_756);

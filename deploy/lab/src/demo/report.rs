@@ -65,7 +65,7 @@ impl Report {
         // Sealed to a user, at least; claimed by a killed process and perhaps not issued, at most.
         let packets = json!({
             "planned": manifest.count, "issued": sum("issued"), "skipped": sum("skipped"), "opened": rows.len(),
-            "credited": totals.credited, "rejected": rejected,
+            "credited": totals.credited, "rejected": rejected, "issued_unreported": sum("issued_unreported"),
         });
         let acked = memory.acked.len();
         let unknown = memory.unknown;
@@ -145,13 +145,14 @@ fn slots(evidence: &Evidence<'_>) -> Vec<Value> {
         json!({
             "id": slot.id, "planned": slot.count, "issued": figures.all.given + issued_after_all, "opened": opened,
             "opened_fen": opened_fen, "skipped": skipped_at_most - issued_after_all, "zones": zones.join(" "),
+            "issued_unreported": issued_after_all,
         })
     });
     rows.collect()
 }
 
 /// Returns, for each zone, the packets in its own files, and the packets that it issued or skipped from any
-/// zone's files.
+/// zone's files. These are the nodes' own counts, without the correction that the books give to a slot's.
 fn zones(evidence: &Evidence<'_>) -> Vec<Value> {
     let rows = evidence.zones.zones.iter().map(|zone| {
         let here = || evidence.event.slots.iter().filter_map(|slot| slot.zones.get(&zone.zone));
@@ -180,6 +181,16 @@ fn speed(evidence: &Evidence<'_>, shakes: u64) -> Value {
     })
 }
 
+/// Explains why the zones' counts differ from the slots', if they do.
+fn unreported_note(packets: u64) -> Option<String> {
+    let note = format!(
+        "The killed node issued {} packets that it could not report, and users opened them.\n\
+         The slots count them as issued. The zones show the nodes' reports, and count them as skipped.\n\n",
+        grouped(packets)
+    );
+    (packets > 0).then_some(note)
+}
+
 fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     let number = |at: &str| figures.pointer(at).and_then(Value::as_f64).unwrap_or_default();
     let count = |at: &str| figures.pointer(at).and_then(Value::as_u64).unwrap_or_default();
@@ -196,6 +207,7 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     for (heads, field) in [(&slots[..], "slots"), (&zones[..], "zones")] {
         page.push_str(&format!("{}\n\n", columns(heads, &figures[field])));
     }
+    page.extend(unreported_note(count("/packets/issued_unreported")));
     let [planned, opened, credited] =
         ["planned", "opened", "credited"].map(|it| count(&format!("/packets/{it}")));
     let money = [
