@@ -104,6 +104,15 @@ fn init_overwrites_nothing() {
     assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "something was left behind");
 }
 
+#[test]
+fn init_writes_nothing_among_a_clusters_secrets() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let nodes = ["--node", "a1=127.0.0.1", "--node", "b1=127.0.0.2", "--node", "c1=127.0.0.3"];
+    hongbao(&[&["cluster", "init", "--dir", path(dir.path())][..], &nodes].concat()).expect(0);
+    hongbao(&["plan", "init", path(dir.path())]).says(4, &["is a cluster's directory"]);
+    assert!(!dir.path().join("budget.csv").exists());
+}
+
 /// Sizes the sample event, in which a user may win one packet of each sponsor and `claims` in all.
 fn size_sample(claims: u32, users: u64) -> String {
     let dir = inputs(["", ""], ["claims_per_user = 3", &format!("claims_per_user = {claims}")]);

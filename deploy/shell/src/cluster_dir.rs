@@ -183,6 +183,11 @@ impl ClusterDir {
         Ok(ClusterDir { dir: found.context(ErrorKind::NotFound, missing)? })
     }
 
+    /// Returns true if `dir` holds a cluster with its secrets. A mere copy of cluster.toml does not count.
+    pub fn has_secrets(dir: &Path) -> bool {
+        dir.join(CLUSTER_FILE).exists() && dir.join(SECRETS).exists()
+    }
+
     pub fn path(&self) -> &Path {
         &self.dir
     }

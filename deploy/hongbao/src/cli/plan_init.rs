@@ -1,15 +1,16 @@
 //! `hongbao plan init`: writes a workbook, or a budget and a commented script, to start from.
 //!
-//! Invariant: no file is overwritten, and after an error none is left.
+//! Invariant: no file is overwritten, none is put among a cluster's secrets, and after an error none is left.
 
 use std::path::PathBuf;
 
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Args;
 use jiff::Timestamp;
 use jiff::tz::TimeZoneDatabase;
 use plan::Template;
 use serde::Serialize;
+use shell::cluster_dir::ClusterDir;
 use shell::output::{Format, print};
 use shell::{hint, language};
 use world::Clock;
@@ -36,6 +37,13 @@ struct Written {
 }
 
 pub(super) fn run(args: InitArgs, format: Format) -> Result<()> {
+    if ClusterDir::has_secrets(&args.dir) {
+        let message = format!(
+            "{} is a cluster's directory, and holds its secrets: name another one for the files that finance edits",
+            args.dir.display()
+        );
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
     let unknown =
         || format!("the time zone {:?} is not known; use an IANA name like Asia/Shanghai", args.timezone);
     let zone = TimeZoneDatabase::bundled().get(&args.timezone).ok().context(ErrorKind::Invalid, unknown())?;
