@@ -53,8 +53,18 @@ probe() {
   fi
   echo "$address" >"$work/$node.address"
   # curl retries after a second, so that one slow or refused answer does not remove a node.
-  curl --silent --show-error --fail --max-time 2 --retry 1 --noproxy '*' --output /dev/null --cacert "$folder/ca.crt" \
-    --connect-to "::$address" "https://$name/healthz" 2>"$work/$node.error" && touch "$work/$node.healthy"
+  curl --silent --show-error --fail-with-body --max-time 2 --retry 1 --noproxy '*' --cacert "$folder/ca.crt" \
+    --output "$work/$node.answer" --connect-to "::$address" "https://$name/healthz" 2>"$work/$node.error" &&
+    touch "$work/$node.healthy"
+}
+
+# Prints why a node is not healthy: the status in its answer, such as "no event", or else curl's error.
+cause() {
+  local node=$1 status=
+  if [ -e "$work/$node.answer" ]; then
+    status=$(sed -nE 's/.*"status": ?"([[:alnum:] _-]+)".*/\1/p' "$work/$node.answer" | tail -n 1)
+  fi
+  echo "${status:-$(grep '^curl: (' "$work/$node.error" | tail -n 1)}"
 }
 
 for node in "${nodes[@]}"; do
@@ -89,7 +99,7 @@ for node in "${nodes[@]}"; do
   elif [ ! -e "$work/$node.address" ]; then
     echo "$node: not healthy: its name does not resolve"
   else
-    echo "$node: not healthy: $(grep '^curl: (' "$work/$node.error" | tail -n 1)"
+    echo "$node: not healthy: $(cause "$node")"
   fi
 done
 if [ -e "$servers" ]; then

@@ -207,6 +207,21 @@ fn behind_nginx_a_guesser_holds_up_only_his_own_address() {
 }
 
 #[test]
+fn the_probe_says_why_a_node_is_not_healthy() {
+    let cluster = DevCluster::up_without_payouts();
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("nodes"), cluster.field("a1", "edge")).expect("written");
+    std::fs::copy(cluster.tls_dir().expect("TLS").join("ca.crt"), dir.path().join("ca.crt")).expect("copied");
+    let script = tests::here().join("../deploy/nginx/probe.sh");
+    within(PATIENCE, "the probe names the cause", || {
+        let probed = run(Command::new(&script).arg(dir.path())).expect(0);
+        // The script prints only when its list changes.
+        std::fs::remove_file(dir.path().join("servers.conf")).expect("written");
+        probed.out.contains("not healthy: no event").then_some(())
+    });
+}
+
+#[test]
 fn the_probe_gives_nginx_no_name_that_may_fail_to_resolve() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("nodes"), "here.test:7001\ngone.test:7001\n").expect("written");

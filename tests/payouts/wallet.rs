@@ -127,7 +127,7 @@ fn a_wallet_with_tls_is_trusted_only_with_its_ca() {
     let wallet = SampleWallet::start_as(&sample(), &options);
     let url = wallet.url().replace("http:", "https:");
     let check = |ca: &str| check_at(&url, &wallet.secret_file(), &["--yes", "--ca-file", &file(ca)]);
-    check("other/tls/ca.crt").says(6, &["nothing was paid", "TLS failed"]);
+    check("other/tls/ca.crt").says(6, &["nothing was paid", "TLS failed", "--ca-file"]);
     check("own/tls/ca.crt").expect(0);
     assert_eq!(wallet.balances(), tester_has(2));
 }

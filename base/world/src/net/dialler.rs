@@ -11,7 +11,7 @@ use std::time::Duration;
 use http::{StatusCode, Uri};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
 use super::transport::{Connection, Net};
@@ -190,6 +190,17 @@ impl Dialler {
         let name =
             ServerName::try_from(self.url.host.clone()).map_err(|error| FetchError::Tls(error.into()))?;
         let stream = tls.connect(name, connection).await;
-        Ok(Connection::new(stream.map_err(|error| FetchError::Tls(error.into()))?, peer))
+        Ok(Connection::new(stream.map_err(failed_handshake)?, peer))
     }
+}
+
+/// Wraps the error of a handshake. For a certificate from an unknown CA, it adds where to name that CA.
+fn failed_handshake(error: std::io::Error) -> FetchError {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    if !matches!(cause, Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))) {
+        return FetchError::Tls(error.into());
+    }
+    let fix =
+        "name the file of its CA with ca_file in [payout] or with --ca-file; for a login service, with --ca";
+    FetchError::Tls(format!("the server's certificate is from a CA that is not trusted: {fix}").into())
 }

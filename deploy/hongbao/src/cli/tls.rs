@@ -220,8 +220,18 @@ impl Issue {
                 )?,
             }
         }
-        let what = "holds the new certificates and keys, in tls/ for nodes and in people/NAME/ for people";
-        say(format, made.path(), &format!("{what}: copy them to each holder's `tls_dir`"))
+        let is_node = |name: &&String| name.parse::<NodeId>().is_ok();
+        let (nodes, people): (Vec<&String>, Vec<&String>) = self.names.iter().partition(is_node);
+        let mut lines = vec!["holds the new certificates and keys."];
+        if people.is_empty() || !nodes.is_empty() {
+            lines.push(
+                "For nodes on other machines, run `hongbao cluster bundle`, and unpack each bundle there.",
+            );
+        }
+        if !people.is_empty() {
+            lines.push("Copy each person's files from people/NAME/ to that person's `tls_dir`.");
+        }
+        say(format, made.path(), &lines.join("\n"))
     }
 
     /// Checks that each holder can get a certificate, and returns their names.

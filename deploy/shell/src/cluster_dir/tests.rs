@@ -90,6 +90,7 @@ fn the_example_of_payouts_works_and_only_payers_get_its_files() {
 
     let missing = made.bundle(id("a1")).expect_err("there is no secret yet");
     assert!(missing.message.contains(SECRET_FILE), "{missing}");
+    assert!(missing.message.contains("move the secret there"), "{missing}");
     fs::write(made.path().join(SECRET_FILE), format!("whsec_{}\n", "A".repeat(44)).repeat(2))
         .expect("written");
     for (name, is_payer) in [("a1", true), ("c1", false)] {

@@ -8,6 +8,7 @@
 //!
 //! Invariant: signatures are compared in constant time, and no secret appears in an error.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -107,16 +108,21 @@ impl Secrets {
     pub fn load(disk: &dyn Disk, file: &Path) -> Result<Secrets, SetupError> {
         let failed =
             |why: String| SetupError(format!("cannot use the wallet's secret {}: {why}", file.display()));
-        let bytes = Zeroizing::new(disk.read(file).map_err(|error| failed(error.to_string()))?);
+        let generate = format!("generate one with `echo {SECRET_PREFIX}$(openssl rand -base64 32)`");
+        let unread = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => failed(format!(
+                "there is no such file; move the secret there, or {generate}. A relative secret_file in \
+                 cluster.toml starts at that file's folder"
+            )),
+            _ => failed(error.to_string()),
+        };
+        let bytes = Zeroizing::new(disk.read(file).map_err(unread)?);
         let mut text = text::normalized(&bytes);
         if !text.trim_ascii().starts_with(SECRET_PREFIX.as_bytes()) {
             text = wrap::unwrapped(&bytes).map_err(|error| failed(error.to_string()))?;
         }
         let secrets = str::from_utf8(&text).map_or(Err(SecretError::Malformed(1)), Secrets::parse);
-        secrets.map_err(|error| {
-            let fix = format!("generate one with `echo {SECRET_PREFIX}$(openssl rand -base64 32)`");
-            failed(format!("{error}; {fix}, or, {}", wrap::CURE))
-        })
+        secrets.map_err(|error| failed(format!("{error}; {generate}, or, {}", wrap::CURE)))
     }
 
     /// Returns the value of the header `webhook-signature`.
