@@ -115,7 +115,7 @@ fn a_viewer_follows_an_event_in_the_browser_while_a_zone_hangs() {
     wait_for_text(&mut browser, "#money tfoot", "4,000.004.00");
     check_one_screen(&mut browser);
     browser.tap("language");
-    wait_for_text(&mut browser, "#problems", "园区 b 已宕机");
+    wait_for_text(&mut browser, "#problems", "可用区 b 已宕机");
     wait_for_text(&mut browser, "#commands", "修改规则");
     cluster.kill("b1");
 

@@ -129,7 +129,7 @@ impl Findings<'_> {
             self.add(Critical, "no_answer", [en, "没有节点应答：集群已停止，或本机无法连接集群。"], "status");
         } else if !is_any_serving && 1 < zones.iter().filter(|zone| is_gone(zone)).count() {
             let en = "No two zones reach each other, so no packet can be opened. Bring one zone back.";
-            let zh = "没有两个园区能够互通，红包无法拆开。请先恢复一个园区。";
+            let zh = "没有两个可用区能够互通，红包无法拆开。请先恢复一个可用区。";
             self.add(Critical, "no_quorum", [en, zh], "status");
         }
     }
@@ -138,12 +138,12 @@ impl Findings<'_> {
         let zone = view.zone;
         if view.state == ZoneState::Unseen {
             let en = format!("This machine cannot reach zone {zone}, but the other zones can.");
-            let zh = format!("本机无法连接园区 {zone}，但其他园区可以。");
+            let zh = format!("本机无法连接可用区 {zone}，但其他可用区可以。");
             self.add(Warning, "zone_unseen", [&en, &zh], "zone list");
         }
         if view.health() == Some(ZoneHealth::Degraded) {
             let en = format!("Zone {zone} can do only part of its work. Bring its nodes back.");
-            let zh = format!("园区 {zone} 只能承担部分工作。请恢复其节点。");
+            let zh = format!("可用区 {zone} 只能承担部分工作。请恢复其节点。");
             let detail = view.judgement.as_ref().map(ToString::to_string);
             self.add(Warning, "zone_degraded", [&en, &zh], "status").detail = detail;
         }
@@ -152,18 +152,18 @@ impl Findings<'_> {
             return;
         }
         let (kind, reason, zh) = match view.state {
-            ZoneState::CutOff => ("zone_cut_off", "is cut off", "与其他园区断开"),
+            ZoneState::CutOff => ("zone_cut_off", "is cut off", "与其他可用区断开"),
             ZoneState::Lost => ("zone_lost", "is down", "已宕机"),
             _ => ("zone_lost", "is lost", "已失效"),
         };
         if self.advice(zone) == Some(Advice::Failover) {
             let en = format!("Zone {zone} {reason}. Send its users elsewhere, and fail it over.");
-            let zh = format!("园区 {zone} {zh}。请将其用户引向其他园区，并执行故障切换。");
+            let zh = format!("可用区 {zone} {zh}。请将其用户引向其他可用区，并执行故障切换。");
             let words = format!("zone failover {zone} --reason 'zone {zone} {reason}'");
             self.add(Critical, kind, [&en, &zh], &words).needs(Operator);
         } else {
             let en = format!("Zone {zone} {reason}. Check that both other zones are in service.");
-            let zh = format!("园区 {zone} {zh}。请先确认另外两个园区都在服务。");
+            let zh = format!("可用区 {zone} {zh}。请先确认另外两个可用区都在服务。");
             self.add(Critical, kind, [&en, &zh], "zone list");
         }
     }
@@ -173,17 +173,17 @@ impl Findings<'_> {
         let zone = view.zone;
         if self.advice(zone) == Some(Advice::Restore) {
             let en = format!("Zone {zone} serves again, but gives no packets until it is restored.");
-            let zh = format!("园区 {zone} 已恢复服务，但切回之前不会发放红包。");
+            let zh = format!("可用区 {zone} 已恢复服务，但切回之前不会发放红包。");
             let words = format!("zone restore {zone} --reason 'zone {zone} is back'");
             self.add(Warning, "zone_to_restore", [&en, &zh], &words).needs(Operator);
         } else if view.is_failed_over {
             let en = format!("Zone {zone} is failed over. It can be restored once it serves users.");
-            let zh = format!("园区 {zone} 已切出。恢复服务后即可切回。");
+            let zh = format!("可用区 {zone} 已切出。恢复服务后即可切回。");
             self.add(Warning, "zone_failed_over", [&en, &zh], "status");
         }
         if view.is_drained {
             let en = format!("Zone {zone} is drained for maintenance, and settles nothing.");
-            let zh = format!("园区 {zone} 因维护已排空，不参与结算。");
+            let zh = format!("可用区 {zone} 因维护已排空，不参与结算。");
             self.add(Warning, "zone_drained", [&en, &zh], &format!("zone undrain {zone}")).needs(Operator);
         }
     }
@@ -235,7 +235,7 @@ impl Findings<'_> {
             if link.state == LinkState::Down && link.zones.iter().all(serves) {
                 let [one, other] = link.zones;
                 let en = format!("The link between zones {one} and {other} is down or very slow.");
-                let zh = format!("园区 {one} 与 {other} 之间的链路中断或严重延迟。");
+                let zh = format!("可用区 {one} 与 {other} 之间的链路中断或严重延迟。");
                 self.add(Warning, "link_down", [&en, &zh], "doctor");
             }
         }
