@@ -67,15 +67,17 @@ fn init_writes_a_plan_that_builds_and_shows_its_accounts() {
         let built = hongbao(&[&["plan", "build", "--scheme", "A", "-o", "json"][..], &inputs].concat());
         let built = built.expect(0).json();
         assert_eq!(built["total_fen"], 277_838);
-        assert_eq!(built["warnings"], serde_json::json!([]));
+        assert_eq!(built["warnings"].as_array().map(Vec::len), Some(1), "that of the sample rows: {built}");
         hongbao(&["plan", "verify", "--full", path(&out)]).expect(0);
         hongbao(&["plan", "show", "--batches", path(&out)]).says(0, &["account", "ESC-103"]);
     }
 }
 
 #[test]
-fn one_workbook_checks_without_a_warning_and_builds_without_a_script() {
-    for (language, sum) in [("zh", "共 2,778.38 元"), ("en", "2,778.38 yuan")] {
+fn one_workbook_warns_of_its_samples_and_builds_without_a_script() {
+    for (language, sum, warning) in
+        [("zh", "共 2,778.38 元", "示例行"), ("en", "2,778.38 yuan", "sample row")]
+    {
         let dir = tempfile::tempdir().expect("a directory");
         hongbao(&["plan", "init", path(dir.path()), "--xlsx", "--lang", language]).expect(0);
         assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1);
@@ -83,7 +85,7 @@ fn one_workbook_checks_without_a_warning_and_builds_without_a_script() {
         let checked =
             hongbao(&["plan", "check", "--budget", path(&budget), "--lang", language]).expect(0).out;
         assert!(checked.contains(sum), "{checked}");
-        assert_eq!(checked.lines().count(), 1, "{checked}");
+        assert!(checked.contains(warning), "{checked}");
         hongbao(&["plan", "build", "--budget", path(&budget), "--out", path(&out)]).expect(0);
         hongbao(&["plan", "verify", "--full", path(&out)]).expect(0);
     }

@@ -44,6 +44,7 @@ use ticket::record::Kind;
 pub(crate) use self::column::Column;
 pub(crate) use self::findings::Findings;
 pub(crate) use self::form::{PAGES, SETTINGS, SLOTS, Shape};
+pub(crate) use self::header::NOTE;
 use super::input_file::Origin;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use super::error::{CheckError, PlanError, PlanErrors, capped};
 use super::input_file::{InputFile, Origin};
 use super::limits::{BUDGET_BYTES_MAX, SCRIPT_BYTES_MAX};
 use super::script::{self, Event, Page, SHARE_WHOLE, Scheme, Script};
-use super::{pictures, prizes};
+use super::{pictures, prizes, template};
 
 /// Percent by which the pages' promises may miss each other.
 const EXPOSURES_OFF_MAX: u128 = 1;
@@ -33,7 +33,7 @@ pub struct Plan {
     pub budget_bytes: Vec<u8>,
     /// The script in UTF-8, with LF at the ends of lines.
     pub script_bytes: Vec<u8>,
-    /// Unread parts of the budget, late funding, and rules that conflict. They do not prevent a build.
+    /// Unread parts of the budget, sample rows, late funding, and conflicting rules. They do not prevent a build.
     pub warnings: Vec<PlanError>,
     /// The cells behind the script's lines; empty unless it came from a workbook.
     draft: Draft,
@@ -132,6 +132,7 @@ pub(crate) fn parse_from(
     budget.name_company(company_name(&script));
 
     warn_of_late_funding(&budget, &script, &mut budget_findings);
+    warn_of_samples(&budget, &mut budget_findings);
     let of_script =
         [warnings(&budget, &script, script_name), prizes::warnings(&budget, &script, script_name)];
     let mut warnings =
@@ -265,6 +266,18 @@ fn warn_of_late_funding(budget: &Budget, script: &Script, findings: &mut Finding
             format!("到账日期 {} 晚于活动开始的 {first_day}", batch.funded_on),
             "请改正日期，或确保资金在发放前到账",
         );
+        findings.warn(Place::line(batch.line), fault);
+    }
+}
+
+/// Warns of the template's rows. They are no error, because a trial launches them as they are.
+fn warn_of_samples(budget: &Budget, findings: &mut Findings) {
+    for batch in budget.batches.iter().filter(|batch| template::is_sample(batch)) {
+        let fault = Fault::new(
+            "this is a sample row of the template, but its money would be paid out",
+            "unless this is a trial, replace or delete the sample rows",
+        )
+        .zh("这是模板里的示例行，但其金额会被真实发放", "如果不是试运行，请替换或删除示例行");
         findings.warn(Place::line(batch.line), fault);
     }
 }

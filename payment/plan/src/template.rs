@@ -1,6 +1,7 @@
 //! A budget and a script to start from, or one workbook for both, as `hongbao plan init` writes them.
 //!
-//! Invariant: they have no finding and no warning, and the workbook describes the same event as the script.
+//! Invariant: they have no finding, and their only warning is that the budget still has the sample rows. The
+//! workbook describes the same event as the script.
 
 use std::io;
 
@@ -9,7 +10,7 @@ use sheet::form::{self, Content, Form};
 use world::text::Language;
 
 use super::budget::event::CATALOGUE;
-use super::budget::{Column, PAGES, SETTINGS, SLOTS, Shape};
+use super::budget::{Batch, Column, NOTE, PAGES, SETTINGS, SLOTS, Shape};
 
 const SCRIPT: &str = include_str!("template/script.toml");
 
@@ -23,16 +24,19 @@ struct Sample {
     page_notes: [&'static str; 2],
     kinds: [&'static str; 3],
     splits: [&'static str; 4],
-    budget_note: &'static str,
+    /// The ending of the sample sponsors' names.
+    mark: &'static str,
+    /// The first notes stand beside the batches, and the others on rows of their own.
+    budget_notes: [&'static str; 13],
 }
 
 const ENGLISH: Sample = Sample {
     name: "Gala",
     batches: [
-        "1,101,Aurora Soda,ESC-101,video,1000,1000.00,0.10,5.00,lucky,",
-        "2,101,Aurora Soda,ESC-101,picture,1000,1200.00,0.10,6.00,double-mean,",
-        "3,102,Bluefin Air,ESC-102,logo,500,440.00,,,fixed,",
-        "4,103,Cedar Bank,ESC-103,logo,100,138.38,,,tiers,88.88x1;0.50x99",
+        "1,101,Aurora Soda (sample),ESC-101,video,1000,1000.00,0.10,5.00,lucky,",
+        "2,101,Aurora Soda (sample),ESC-101,picture,1000,1200.00,0.10,6.00,double-mean,",
+        "3,102,Bluefin Air (sample),ESC-102,logo,500,440.00,,,fixed,",
+        "4,103,Cedar Bank (sample),ESC-103,logo,100,138.38,,,tiers,88.88x1;0.50x99",
     ],
     slots: ["first", "second"],
     slot_notes: [
@@ -45,24 +49,63 @@ const ENGLISH: Sample = Sample {
     ],
     kinds: ["logo", "picture", "video"],
     splits: ["lucky", "double-mean", "fixed", "tiers"],
-    budget_note: "If the company spends its own money, the budget needs only count, total_yuan and split",
+    mark: " (sample)",
+    budget_notes: [
+        "Sample row: replace it. split lucky: random amounts, many small and a few large",
+        "Sample row: replace it. split double-mean: random amounts, each up to twice the mean of what is left",
+        "Sample row: replace it. split fixed: equal amounts, so the total must divide by the count",
+        "Sample row: replace it. split tiers: the amounts and counts that the column tiers lists",
+        "One row for each batch, which is one order of a sponsor. This column is not read",
+        "If the company spends its own money, fill in only count, total_yuan and split",
+        "batch_id: a number or a code, another one for each row",
+        "sponsor_id: a number or a code, the same in all rows of a sponsor. Winners see sponsor_name",
+        "account: the sponsor's account, to which the money that nobody wins is refunded",
+        "kind: what a winner sees of the sponsor: a logo, a picture or a video",
+        "count and total_yuan: the batch's number of packets, and their money in all",
+        "min_yuan and max_yuan: the smallest and the largest packet of a random split",
+        "funded_on: the day on which the sponsor's money arrived",
+    ],
 };
 
 const CHINESE: Sample = Sample {
     name: "新春红包雨",
     batches: [
-        "1,101,晨光汽水,ESC-101,视频,1000,1000.00,0.10,5.00,拼手气,",
-        "2,101,晨光汽水,ESC-101,图片,1000,1200.00,0.10,6.00,二倍均值,",
-        "3,102,蓝鳍航空,ESC-102,商标,500,440.00,,,固定,",
-        "4,103,雪松银行,ESC-103,商标,100,138.38,,,档位,88.88元×1个；0.5元×99个",
+        "1,101,晨光汽水（示例）,ESC-101,视频,1000,1000.00,0.10,5.00,拼手气,",
+        "2,101,晨光汽水（示例）,ESC-101,图片,1000,1200.00,0.10,6.00,二倍均值,",
+        "3,102,蓝鳍航空（示例）,ESC-102,商标,500,440.00,,,固定,",
+        "4,103,雪松银行（示例）,ESC-103,商标,100,138.38,,,档位,88.88元×1个；0.5元×99个",
     ],
     slots: ["第一场", "第二场"],
     slot_notes: ["每个场次一行，按时间排列", "百分比合计须为 100；全部留空则平均分配"],
     page_notes: ["没摇中红包时，按权重随机显示一个页面", "每个赞助商可加一行，填写链接、页面或两者"],
     kinds: ["商标", "图片", "视频"],
     splits: ["拼手气", "二倍均值", "固定", "档位"],
-    budget_note: "如果全部由公司自己出资，预算表只需填写红包个数、总金额和拆分方式，其余各列留空",
+    mark: "（示例）",
+    budget_notes: [
+        "示例行，请替换。拼手气：金额随机，多数较小，少数较大",
+        "示例行，请替换。二倍均值：金额随机，每个不超过剩余红包平均金额的两倍",
+        "示例行，请替换。固定：每个金额相同，总金额须能被个数整除",
+        "示例行，请替换。档位：按“档位”一列所写的金额和个数发放",
+        "每个批次一行，一个批次就是赞助商的一笔订单。本列不会被读取",
+        "如果全部由公司自己出资，只需填写红包个数、总金额和拆分方式，其余各列留空",
+        "批次号：数字或代码，每行不同",
+        "赞助商编号：数字或代码，同一赞助商的各行相同。赞助商名称会显示给中奖用户",
+        "账户：赞助商的账户，没有发出去的钱退回这里",
+        "红包类型：中奖用户看到的赞助商素材，可选商标、图片或视频",
+        "红包个数、总金额：这个批次共有多少个红包、多少钱",
+        "最小金额、最大金额：随机拆分时，单个红包金额的下限和上限",
+        "到账日期：赞助商的钱到账的那一天",
+    ],
 };
+
+/// Returns true if a batch still has a sample's sponsor. Version 0.3.0 wrote the names without their mark, so such
+/// a name counts together with its account.
+pub(crate) fn is_sample(batch: &Batch) -> bool {
+    [ENGLISH, CHINESE].iter().any(|Sample { batches, mark, .. }| {
+        let name_and_account = format!(",{}{mark},{},", batch.sponsor_name, batch.account);
+        batch.sponsor_name.ends_with(mark) || batches.iter().any(|row| row.contains(&name_and_account))
+    })
+}
 
 /// An event that is funded today and takes place tomorrow evening.
 pub struct Template {
@@ -111,7 +154,7 @@ impl Template {
             [slots[1], &day, "21:00", "21:10", "60", slot_notes[1]],
         ];
         let pages = [["", "", "greeting", "90", "", page_notes[0]], ["", "", "", "", "", page_notes[1]]];
-        [self.budget(), self.form(SLOTS, &timetable), self.settings(), self.form(PAGES, &pages)]
+        [self.budget_with_notes(), self.form(SLOTS, &timetable), self.settings(), self.form(PAGES, &pages)]
     }
 
     fn sample(&self) -> Sample {
@@ -143,8 +186,20 @@ impl Template {
         }
     }
 
+    fn budget_with_notes(&self) -> Form {
+        let notes = self.sample().budget_notes;
+        let mut form = self.budget();
+        form.rows.resize(notes.len(), vec![String::new(); form.columns.len()]);
+        for (row, note) in form.rows.iter_mut().zip(notes) {
+            row.push(note.to_owned());
+        }
+        let [english, chinese] = NOTE;
+        form.columns.push((self.language.pick(english, chinese).to_owned(), Content::Text));
+        form
+    }
+
     fn settings(&self) -> Form {
-        let Sample { name, budget_note, .. } = self.sample();
+        let Sample { name, .. } = self.sample();
         let mut rows = Vec::new();
         for setting in CATALOGUE {
             let value = match setting.key {
@@ -162,7 +217,6 @@ impl Template {
                 self.language.pick(setting.note, setting.chinese_note),
             ]);
         }
-        rows.push(["", "", budget_note]);
         self.form(SETTINGS, &rows)
     }
 

@@ -22,6 +22,9 @@ const NAMES_MIN: usize = 2;
 /// The columns of the smallest budget.
 const SMALLEST: [Column; 3] = [Column::Count, Column::Total, Column::Split];
 
+/// Names of the template's column of notes, in English and in Chinese.
+pub(crate) const NOTE: [&str; 2] = ["note", "说明"];
+
 static COLUMNS_BY_NAME: LazyLock<BTreeMap<String, Column>> = LazyLock::new(|| {
     let named = |column: Column| column.names().map(move |name| (key(name), column));
     Column::ALL.into_iter().flat_map(named).collect()
@@ -36,6 +39,8 @@ pub(super) struct Header {
     /// False if the rows are to be numbered.
     pub has_batch_ids: bool,
     pub has_sponsor_names: bool,
+    /// Position of the column of notes for people, which is not read.
+    pub note: Option<usize>,
 }
 
 /// A row that may be the header.
@@ -113,6 +118,10 @@ pub(super) fn unread(cell: &Cell) -> Fault {
         .zh(format!("{name} 这一列不会被读取"), "如需读取，请改用模板中的列名")
 }
 
+fn is_note(cell: &Cell) -> bool {
+    NOTE.contains(&Title::of(cell).name.as_str())
+}
+
 impl Header {
     /// Reads the header. `None` after a finding that makes the rows below it meaningless.
     pub fn read(sheet: &Sheet, findings: &mut Findings) -> Option<Header> {
@@ -127,6 +136,7 @@ impl Header {
             is_own_money: false,
             has_batch_ids: true,
             has_sponsor_names: true,
+            note: None,
         };
         let mut unknown = Vec::new();
         for cell in &row.cells {
@@ -140,7 +150,8 @@ impl Header {
         header.has_batch_ids = !header.is_own_money || header.has_values(sheet, Column::BatchId);
         header.has_sponsor_names = header.has_values(sheet, Column::SponsorName);
         header.check_complete(row, &unknown, findings);
-        for cell in unknown {
+        header.note = unknown.iter().find(|cell| is_note(cell)).map(|cell| cell.column);
+        for cell in unknown.into_iter().filter(|cell| header.note != Some(cell.column)) {
             findings.warn(sheet.place(row, cell.column), unread(cell));
         }
         (!findings.has_errors()).then_some(header)

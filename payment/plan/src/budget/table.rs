@@ -125,7 +125,8 @@ impl<'a> Table<'a> {
 
     fn remark(&mut self, row: &Row) {
         self.check_unit(row);
-        let Some(cell) = row.cells.first() else { return };
+        let note = self.layout.header.note;
+        let Some(cell) = row.cells.iter().find(|cell| Some(cell.column) != note) else { return };
         let message = format!("the row that begins with {} is not read", quoted(&cell.text));
         let fault = Fault::new(message, "if it is a batch, fill in its columns")
             .zh(format!("以 {} 开头的这一行不会被读取", quoted(&cell.text)), "如果它是一个批次，请填全各列");

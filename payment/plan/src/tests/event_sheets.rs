@@ -5,6 +5,7 @@ use world::disk::RealDisk;
 use world::text::Language::{self, Chinese, English};
 
 use super::TempInputs;
+use crate::budget::Column;
 use crate::budget::event::CATALOGUE;
 use crate::error::PlanErrors;
 use crate::inputs::{Plan, parse};
@@ -40,17 +41,43 @@ fn script(edits: &str) -> String {
 }
 
 #[test]
-fn no_template_has_a_finding_or_a_warning() {
+fn a_template_has_no_finding_and_warns_only_of_its_sample_rows() {
     for template in [English, Chinese].map(template) {
         let workbook = template.workbook().unwrap();
         let csv = template.budget_csv().into_bytes();
         let script = template.script().into_bytes();
         for (budget, script) in [(&workbook, &workbook), (&workbook, &script), (&csv, &script)] {
             let plan = parse(("b", budget.clone()), ("s", script.clone())).unwrap();
-            assert_eq!(plan.warnings, []);
+            assert_eq!(plan.warnings.len(), 1, "{:?}", plan.warnings);
+            assert!(plan.warnings[0].message.contains("sample row"), "{:?}", plan.warnings);
             assert_eq!(plan.summary().total_fen.get(), 277_838);
         }
     }
+}
+
+#[test]
+fn a_budget_with_real_sponsors_has_no_warning_although_the_notes_remain() {
+    let names = "预算!C2=青禾茶饮|预算!C3=青禾茶饮|预算!C4=远山航空|预算!C5=白鹭银行";
+    assert_eq!(read(&edited(names)).unwrap().warnings, []);
+}
+
+#[test]
+fn the_unmarked_sample_rows_of_earlier_templates_are_recognised() {
+    let names = "预算!C2=青禾茶饮|预算!C3=青禾茶饮|预算!C4=蓝鳍航空|预算!C5=白鹭银行";
+    let warnings = read(&edited(names)).unwrap().warnings;
+    let places: Vec<_> = warnings.iter().map(|warning| warning.cell.as_deref()).collect();
+    assert_eq!(places, [Some("预算!4:4")]);
+}
+
+#[test]
+fn a_companys_own_money_can_be_typed_beside_the_notes() {
+    let mut forms = edited("预算!F7=100|预算!G7=500|预算!J7=拼手气");
+    for row in &mut forms[0].rows[..4] {
+        row[..Column::ALL.len()].fill(String::new());
+    }
+    let plan = read(&forms).unwrap();
+    assert_eq!(plan.summary().total_fen.get(), 50_000);
+    assert_eq!(plan.warnings, []);
 }
 
 #[test]
@@ -151,7 +178,8 @@ fn an_amendment_takes_the_workbooks_timetable_unless_somebody_wrote_the_script()
     let written = generated.replace("weight = 90", "weight = 9");
     let plan = amended(&written, &later);
     assert_eq!(plan.script_bytes, written.as_bytes());
-    assert!(plan.warnings[0].message.contains("timetable and settings are not used"), "{:?}", plan.warnings);
+    let last = plan.warnings.last().expect("a warning");
+    assert!(last.message.contains("timetable and settings are not used"), "{:?}", plan.warnings);
 }
 
 #[test]
