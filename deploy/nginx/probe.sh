@@ -41,6 +41,11 @@ resolve() {
   echo "${found:+$found:$port}"
 }
 
+# Asks the node at an address for its health, with further options for curl.
+ask() {
+  curl --silent --max-time 2 --noproxy '*' --cacert "$folder/ca.crt" --connect-to "::$1" "${@:2}" "https://$name/healthz"
+}
+
 probe() {
   local node=$1 address
   address=$(resolve "$node")
@@ -53,18 +58,18 @@ probe() {
   fi
   echo "$address" >"$work/$node.address"
   # curl retries after a second, so that one slow or refused answer does not remove a node.
-  curl --silent --show-error --fail-with-body --max-time 2 --retry 1 --noproxy '*' --cacert "$folder/ca.crt" \
-    --output "$work/$node.answer" --connect-to "::$address" "https://$name/healthz" 2>"$work/$node.error" &&
-    touch "$work/$node.healthy"
+  ask "$address" --show-error --fail --retry 1 --output /dev/null 2>"$work/$node.error" && touch "$work/$node.healthy"
 }
 
 # Prints why a node is not healthy: the status in its answer, such as "no event", or else curl's error.
 cause() {
-  local node=$1 status=
-  if [ -e "$work/$node.answer" ]; then
-    status=$(sed -nE 's/.*"status": ?"([[:alnum:] _-]+)".*/\1/p' "$work/$node.answer" | tail -n 1)
+  local node=$1 error status=
+  error=$(grep '^curl: (' "$work/$node.error" | tail -n 1) || true
+  # Error 22 is an HTTP error, whose body --fail has discarded. Before 7.76, curl cannot keep it.
+  if [[ $error == 'curl: (22)'* ]]; then
+    status=$(ask "$(<"$work/$node.address")" | sed -nE 's/.*"status":"([[:alnum:] _-]+)".*/\1/p') || true
   fi
-  echo "${status:-$(grep '^curl: (' "$work/$node.error" | tail -n 1)}"
+  echo "${status:-$error}"
 }
 
 for node in "${nodes[@]}"; do
