@@ -37,7 +37,9 @@ fn garbage_at_the_end_of_a_log_is_refused_looked_at_and_trimmed() {
     let damage = files.iter().find_map(|file| file["damage"].as_object()).expect("damage");
     assert_eq!(damage["from"], sound, "{looked}");
     log("trim", &[]).says(7, &["--yes"]);
-    assert_eq!(length(), sound + 207, "a refusal changes nothing");
+    let tried = log("trim", &["--yes", "--dry-run"]).expect(0).json();
+    assert_eq!(tried["cuts"][0]["cut_bytes"], 207, "{tried}");
+    assert_eq!(length(), sound + 207, "a refusal and a dry run change nothing");
     let trimmed = log("trim", &["--yes"]).expect(0).json();
     assert_eq!(trimmed["cuts"][0]["cut_bytes"], 207, "{trimmed}");
     let again = log("trim", &["--yes"]).expect(0).json();

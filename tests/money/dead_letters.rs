@@ -23,6 +23,7 @@ fn a_refund_waits_for_dead_letters_until_they_are_paid_or_given_up_and_no_report
     };
     let lost = kill(&users[0]);
     cluster.run("queue purge --reason rot").says(2, &["for 1 packets"]);
+    cluster.run("queue purge --reason rot --yes --dry-run").says(0, &["would purge 1 dead"]);
     cluster.run("queue purge --reason rot --yes").says(0, &["1 dead letters are purged"]);
     cluster.run("queue purge --reason rot --yes").says(0, &["0 dead letters"]);
     cluster.run("audit search purge rot").says(0, &["dead -> written off"]);
@@ -32,6 +33,7 @@ fn a_refund_waits_for_dead_letters_until_they_are_paid_or_given_up_and_no_report
 
     cluster.run("deploy close --grace 0 --yes --event gala").expect(0);
     cluster.types("refund run --build BUILD --yes", &build).says(7, &["1 dead", "hongbao queue redrive"]);
+    cluster.run("queue redrive --dry-run").says(0, &["would deliver 1 dead"]);
     cluster.run("queue redrive").says(0, &["1 dead letters"]);
     within(Duration::from_secs(40), "the rest goes back", || {
         cluster.types("reconcile run --credit --accept purged --reason rot --build BUILD", &build);

@@ -7,8 +7,9 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use serde_json::Value;
+use tests::event::ORDER;
 use tests::people::{People, approval_id};
-use tests::{DevCluster, NODES, Ran, eventually, path, program, run};
+use tests::{DevCluster, NODES, Ran, path, program, run};
 
 const MACHINES: &str = "--node a1=127.0.0.1 --node b1=127.0.0.2 --node c1=127.0.0.3";
 
@@ -104,7 +105,7 @@ impl Team {
 #[test]
 fn dry_runs_leave_no_request_no_journal_entry_and_no_file() {
     let team = Team::start();
-    tests::event::small_build(team.folder.path(), "gala", &[]);
+    tests::event::build(team.folder.path(), "gala", ORDER, 1, &["first", "second"], &[]);
     fs::create_dir(team.folder.path().join("pages")).expect("made");
     fs::write(team.folder.path().join("pages/greeting.svg"), "<svg/>").expect("written");
     try_the_cluster(&team);
@@ -147,7 +148,7 @@ fn try_the_cluster(team: &Team) {
         ("ada", "person revoke nobody", 3, "there is no person"),
         ("ada", "person invite cy --role support", 0, "would print a link"),
         ("ada", key, 0, "act as any user"),
-        ("ada", &format!("session keys retire {first_key}"), 7, ""),
+        ("ada", &format!("session keys retire {first_key}"), 7, "the only session key"),
         ("ada", "session login-url https://login.example", 0, "will be sent to"),
         ("ada", "session login-url ftp://login.example", 2, "not valid"),
         ("ada", "session revoke 7", 0, "will be logged out"),
@@ -164,7 +165,9 @@ fn try_the_cluster(team: &Team) {
 
 fn try_the_event(team: &Team) {
     let cluster = &team.people.cluster;
-    eventually("a packet is won", || cluster.shake("a1", &cluster.user(1)).get("ticket").map(drop));
+    let budget = fs::read_to_string(team.folder.path().join("gala.csv")).expect("a budget");
+    let order = "2,2,Sponsor 2,ESC-2,logo,10,20.00,,,fixed,,2016-01-25\n";
+    fs::write(team.folder.path().join("more.csv"), budget + order).expect("written");
     team.tries(&[
         ("ada", "pause --yes --event gala", 0, "is paused"),
         ("ada", "pause --event other", 7, "not other"),
@@ -180,6 +183,7 @@ fn try_the_event(team: &Team) {
             "tax list",
         ),
         ("ada", "event archive --build HERE/gala --out HERE/gala.hba", 7, "not ended"),
+        ("ada", "plan amend --build HERE/gala --budget HERE/more.csv --out HERE/next", 0, "+20.00"),
         ("ada", "plan recover --build HERE/gala --out HERE/recovered", 0, "would recover"),
         ("ada", "plan recover --build HERE/gala --out HERE/pages", 4, "exists"),
     ]);

@@ -226,8 +226,7 @@ impl Issued {
 pub fn check_cluster_name(cluster: &str) -> Result<()> {
     ErrorKind::Invalid.unless(is_name(cluster), || {
         format!(
-            "the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and \
-                 ._@-"
+            "the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and ._@-"
         )
     })
 }
@@ -236,9 +235,8 @@ pub fn check_cluster_name(cluster: &str) -> Result<()> {
 fn check_stays_wrapped(dir: &Path) -> Result<()> {
     let was_wrapped = RealDisk.read(&dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
     ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
-        "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps \
-             it"
-        .to_owned()
+        "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps it"
+            .to_owned()
     })
 }
 
@@ -249,8 +247,9 @@ pub fn holder_name(subject: &Subject) -> Result<String> {
         Subject::Person { name, .. } => name.clone(),
     };
     ErrorKind::Invalid.unless(is_person_name(&name), || {
-            format!("the name {name:?} cannot be used in a certificate: use only Chinese characters, letters, digits and ._@-")
-        })?;
+        let allowed = "Chinese characters, letters, digits and ._@-";
+        format!("the name {name:?} cannot be used in a certificate: use only {allowed}")
+    })?;
     Ok(name)
 }
 
