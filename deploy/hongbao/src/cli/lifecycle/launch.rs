@@ -212,7 +212,7 @@ impl LaunchArgs {
 
     /// Adds how to go on, if the error says that the directory was launched from other inputs.
     fn with_advice(&self, error: OpError) -> OpError {
-        if error.find_cause() != Some(&Refusal::Launched) {
+        if error.find_cause::<Refusal>() != Some(&Refusal::Launched) {
             return error;
         }
         let dir = quoted(&self.build);
