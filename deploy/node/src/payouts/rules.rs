@@ -95,20 +95,28 @@ impl Case<'_> {
                 self.release(terms, *ceiling, *until_ms, accept)
             }
             PayoutStep::CatchUp { terms, ceiling, what } => self.catch_up(terms, *ceiling, what),
-            PayoutStep::Export(new) => self.export(&format!("export {} as a file to be paid", payments(*new))),
-            PayoutStep::ExportAgain { new, repeated } => self.export(&format!(
-                "export {} as a file to be paid, and REPEAT {} of earlier exports, which a bank may pay a second time", payments(*new), payments(*repeated)
-            )),
+            PayoutStep::Export(new) => {
+                self.export(&format!("export {} as a file to be paid", payments(*new)))
+            }
+            PayoutStep::ExportAgain { new, repeated } => {
+                let [new, repeated] = [*new, *repeated].map(payments);
+                self.export(&format!(
+                    "export {new} as a file to be paid, and REPEAT {repeated} of earlier exports, which a \
+                     bank may pay a second time"
+                ))
+            }
             PayoutStep::Import { file, paid, refused } => self.import(*file, *paid, *refused, ""),
             PayoutStep::Correct { file, paid, refused, returned, paid_after_all } => {
+                let [returned, paid_after_all] = [*returned, *paid_after_all].map(payments);
                 let corrections = format!(
-                    "; this changes earlier results: {} came back and are owed again, and {} were paid after all", payments(*returned), payments(*paid_after_all)
+                    "; this changes earlier results: {returned} came back and are owed again, and \
+                     {paid_after_all} were paid after all"
                 );
                 self.import(*file, *paid, *refused, &corrections)
             }
             PayoutStep::Reduce { orders, maximum } => {
-let orders = payments(*orders);
-let what = format!(
+                let orders = payments(*orders);
+                let what = format!(
                     "close the orders of {orders} that the back end does not take, and pay them in orders of at \
                      most {maximum} yuan"
                 );
@@ -116,9 +124,10 @@ let what = format!(
             }
             PayoutStep::Close(orders) => {
                 self.check_deadline_is_over("be closed")?;
-let orders = payments(*orders);
-                let what =
-                    format!("close the orders of {orders} that the back end never took, so that they are owed again");
+                let orders = payments(*orders);
+                let what = format!(
+                    "close the orders of {orders} that the back end never took, so that they are owed again"
+                );
                 self.one_run(Scope::Import, &what)
             }
             PayoutStep::Lapse(unpaid) => {
