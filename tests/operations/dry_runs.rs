@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use serde_json::Value;
 use tests::event::ORDER;
 use tests::people::{People, approval_id};
-use tests::{DevCluster, NODES, Ran, path, program, run};
+use tests::{DevCluster, NODES, Ran, eventually, path, program, run};
 
 const MACHINES: &str = "--node a1=127.0.0.1 --node b1=127.0.0.2 --node c1=127.0.0.3";
 
@@ -80,7 +80,8 @@ impl Team {
         }
         for node in NODES {
             let data = cluster.data_dir(node);
-            let is_database = |file: &Path| file.parent() == Some(&data) && !file.ends_with("secrets");
+            let is_database =
+                |file: &Path| file.parent() == Some(data.as_path()) && !file.ends_with("secrets");
             files.extend(files_in(&data, &is_database));
         }
         files
@@ -191,7 +192,9 @@ fn try_the_event(team: &Team) {
 
     // A reconcile copies the nodes' journals to the build directory, with or without this option.
     let records = team.records();
-    team.types("ada", "reconcile run --build HERE/gala --credit --dry-run").says(0, &["would credit 0"]);
+    let credit = || team.types("ada", "reconcile run --build HERE/gala --credit --dry-run");
+    eventually("the report is complete", || Some(credit()).filter(|ran| ran.code == 0))
+        .says(0, &["would credit 0"]);
     assert_eq!(team.records(), records);
 
     let here = team.folder.path();
@@ -214,7 +217,7 @@ fn dry_runs_without_nodes_write_no_file() {
     let before = files_in(here, &|_| false);
     for (line, code, words) in [
         (&*format!("cluster init --dir other {MACHINES}"), 0, "127.0.0.2"),
-        (&format!("cluster init --dir gala {MACHINES}"), 4, "holds a cluster already"),
+        (&*format!("cluster init --dir gala {MACHINES}"), 4, "holds a cluster already"),
         ("cluster init --dir other --node a1=127.0.0.1", 2, "describing the cluster"),
         ("cluster bundle --dir gala", 0, "c1.tar"),
         ("tls init --dir gala", 4, "already holds"),

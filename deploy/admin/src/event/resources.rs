@@ -129,7 +129,8 @@ impl ResourceDir {
         let SignedManifest { manifest, signature } = &self.signed;
         if key.is_none_or(|key| key.verify(ResourceManifest::DOMAIN, manifest.as_bytes(), signature).is_err())
         {
-            let message = "the signing key is not that of resource_public_key in cluster.toml: pass that key with --key";
+            let message =
+                "the key does not match resource_public_key in cluster.toml: name the right one with --key";
             return Err(OpError::new(ErrorKind::Unverified, message));
         }
         self.distribute(connected, record, true).await

@@ -104,7 +104,7 @@ pub async fn run(command: SnapshotCommand, format: Format) -> Result<()> {
     match command {
         SnapshotCommand::Save(args) if args.dry_run => {
             // Without a receiver, the member stops after its first piece.
-            let ((), from) = save(&args, async |_| Ok(())).await?;
+            let ((), from) = save(&args, |_| async { Ok(()) }).await?;
             dry_run::report_file(format, &args.file, &format!("a snapshot from {from}"))
         }
         SnapshotCommand::Save(args) => {

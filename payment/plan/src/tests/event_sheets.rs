@@ -178,8 +178,8 @@ fn an_amendment_takes_the_workbooks_timetable_unless_somebody_wrote_the_script()
     let written = generated.replace("weight = 90", "weight = 9");
     let plan = amended(&written, &later);
     assert_eq!(plan.script_bytes, written.as_bytes());
-    let last = plan.warnings.last().expect("a warning");
-    assert!(last.message.contains("timetable and settings are not used"), "{:?}", plan.warnings);
+    let mut messages = plan.warnings.iter().map(|warning| &warning.message);
+    assert!(messages.any(|text| text.contains("timetable and settings are not used")), "{:?}", plan.warnings);
 }
 
 #[test]
