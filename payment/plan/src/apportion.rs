@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use rand::Rng;
 use ticket::amendment::{AmendmentId, Lot};
 use ticket::id::{FileNo, SlotNo};
+use ticket::money::{Fen, Tally};
 use ticket::record::Kind;
 use world::NodeId;
 use world::rng::Stream;
@@ -36,7 +37,6 @@ use super::round::Table;
 use super::sampling::sample_many;
 use super::script::{SHARE_WHOLE, Scheme};
 use super::seeds::{Purpose, Seeds};
-use super::tally::Tally;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cell {
@@ -375,16 +375,18 @@ pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), T
                 let count: u64 = of.iter().map(|line| line.count).sum();
                 let fen: u64 = of.iter().map(|line| line.total_fen).sum();
                 let in_slot = found.get(&(slot, of[0].batch)).copied().unwrap_or_default();
-                let packets = in_slot.packets;
+                let packets = in_slot.count;
                 if off(packets, count) >= whole * of.len() as u128 {
                     let has = format!("batch {} has", plan.budget.batches[of[0].batch as usize].label());
                     broken.push(format!("{has} {packets} of {count} packets in slot {slot}: {share}"));
                 }
-                planned.add(Tally { packets: count, fen });
-                sum.add(in_slot);
+                planned.accumulate(Tally::new(count, Fen::new(fen)));
+                sum.accumulate(in_slot);
             }
-            let Tally { packets, fen } = sum;
-            let Tally { packets: all, fen: all_fen } = planned;
+            let packets = sum.count;
+            let fen = sum.fen.get();
+            let all = planned.count;
+            let all_fen = planned.fen.get();
             if off(packets, all) > whole {
                 broken.push(format!("slot {slot} has {packets} of {all} {kind} packets: {share}"));
             }

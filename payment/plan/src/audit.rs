@@ -14,7 +14,7 @@ use ticket::file::TicketFile;
 use ticket::id::{BatchId, FileNo, KeyId, PacketId};
 use ticket::keys::{BuildSecret, KeyList};
 use ticket::manifest::{Manifest, ManifestFile};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::open::{OpenKeyring, Packet};
 use ticket::record::Record;
 
@@ -22,7 +22,7 @@ use super::budget::{Batch, Budget, Split};
 use super::error::Problems;
 use super::instant::{InstantFile, encode};
 use super::permutation::Permutation;
-use super::tally::Tally;
+use super::tally::describe;
 
 pub(crate) struct Audit<'a> {
     manifest: &'a Manifest,
@@ -162,7 +162,7 @@ impl<'a> Audit<'a> {
             if let Some(what) = self.judge(&packet, &mut parts[usize::from(owners[place])]) {
                 problem(what);
             }
-            keys[usize::from(packet.key.0) - 1].add(Tally::new(1, packet.amount));
+            keys[usize::from(packet.key.0) - 1].accumulate(Tally::one(packet.amount));
             if packet.flags.instant() {
                 instants.add(packet.id, packet.amount);
             }
@@ -191,7 +191,7 @@ impl<'a> Audit<'a> {
     fn judge(&self, packet: &Packet, part: &mut Part) -> Option<String> {
         let batch = &self.budget.batches[part.batch];
         let Packet { id, amount, flags, .. } = packet;
-        part.sum.add(Tally::new(1, *amount));
+        part.sum.accumulate(Tally::one(*amount));
         if id.batch != batch.id {
             return Some(format!("packet {id} is in a position reserved for batch {}", batch.id));
         }
@@ -231,18 +231,22 @@ impl<'a> Audit<'a> {
             let batch = planned.batch;
             let sum = Tally::new(u64::from(planned.count), planned.amount_fen);
             self.problems.ensure(found.sum == sum, || {
-                format!("file {no} holds {} of batch {batch}, but the manifest says {sum}", found.sum)
+                format!(
+                    "file {no} holds {} of batch {batch}, but the manifest says {}",
+                    describe(found.sum),
+                    describe(sum)
+                )
             });
         }
         let mut totals = self.totals.lock();
         for part in &scratch.parts {
-            totals.batches[part.batch].add(part.sum);
+            totals.batches[part.batch].accumulate(part.sum);
             for (total, found) in totals.tiers[part.batch].iter_mut().zip(&part.tiers) {
                 *total += found;
             }
         }
         for (total, found) in totals.keys.iter_mut().zip(&scratch.keys) {
-            total.add(*found);
+            total.accumulate(*found);
         }
         totals.instants.merge(instants);
     }
@@ -257,9 +261,14 @@ impl<'a> Audit<'a> {
             let is_foreign = foreign.contains(&key.key);
             let planned = if is_foreign { Tally::default() } else { Tally::new(key.count, key.amount_fen) };
             problems.ensure(*found == planned, || {
-                format!("key {} sealed {found}, but the manifest says {planned}", key.key)
+                format!(
+                    "key {} sealed {}, but the manifest says {}",
+                    key.key,
+                    describe(*found),
+                    describe(planned)
+                )
             });
-            problems.ensure(found.fen <= manifest.key_budget_fen.get(), || {
+            problems.ensure(found.fen <= manifest.key_budget_fen, || {
                 format!("key {} protects more than {} yuan", key.key, manifest.key_budget_fen)
             });
         }
@@ -268,7 +277,12 @@ impl<'a> Audit<'a> {
         for ((batch, found), tiers) in batches.zip(&totals.batches).zip(&totals.tiers) {
             let planned = Tally::new(batch.count, batch.total);
             problems.ensure(*found == planned, || {
-                format!("batch {} holds {found}, but the budget says {planned}", batch.id)
+                format!(
+                    "batch {} holds {}, but the budget says {}",
+                    batch.id,
+                    describe(*found),
+                    describe(planned)
+                )
             });
             let same = batch.split.tiers().iter().map(|tier| tier.count).eq(tiers.iter().copied());
             problems.ensure(same, || format!("the tiers of batch {} do not match the budget", batch.id));
@@ -301,12 +315,13 @@ impl<'a> Audit<'a> {
                 if self.remains(packet) {
                     listed.add(packet, amount);
                 }
-                sum.add(Tally::new(1, amount));
+                sum.accumulate(Tally::one(amount));
             }
         }
         let said = Tally::new(entry.count, entry.amount_fen);
-        problems
-            .ensure(sum == said, || format!("the instant list holds {sum}, but the manifest says {said}"));
+        problems.ensure(sum == said, || {
+            format!("the instant list holds {}, but the manifest says {}", describe(sum), describe(said))
+        });
         problems.ensure(listed == marked, || {
             "the instant list differs from the packets that are marked for instant credit".to_owned()
         });

@@ -18,7 +18,7 @@ use ticket::file::{FIRST_FILE_VERSION, TicketFile, version_of};
 use ticket::id::{BuildId, EventTag};
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
 use ticket::manifest::{FileEntry, Manifest, Roster, load_signed};
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, Tally};
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 
@@ -32,7 +32,6 @@ use super::input_file::Origin;
 use super::inputs::{self, Plan};
 use super::instant::InstantFile;
 use super::script::Script;
-use super::tally::Tally;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifyOptions {
@@ -323,7 +322,7 @@ impl Check<'_> {
                 // A batch that the budget does not have was noted already.
                 let Some(batch) = places.get(&part.batch) else { continue };
                 let sum = found.entry((file.entry.slot.0, *batch)).or_default();
-                sum.add(Tally::new(u64::from(part.count), part.amount_fen));
+                sum.accumulate(Tally::new(u64::from(part.count), part.amount_fen));
             }
         }
         for problem in judge(plan, scheme, &found) {

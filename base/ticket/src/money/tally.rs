@@ -14,6 +14,10 @@ pub struct Tally {
 }
 
 impl Tally {
+    pub const fn new(count: u64, fen: Fen) -> Tally {
+        Tally { count, fen }
+    }
+
     /// Returns the tally of one thing that is worth `amount`.
     pub const fn one(amount: Fen) -> Tally {
         Tally { count: 1, fen: amount }
@@ -41,6 +45,13 @@ impl Tally {
         *self = self.plus(Tally::one(amount));
     }
 
+    /// Adds figures from rows or files, which may say anything. A figure that would overflow stays at its maximum,
+    /// where it matches nothing that was planned.
+    pub fn accumulate(&mut self, other: Tally) {
+        self.count = self.count.saturating_add(other.count);
+        self.fen = self.fen.checked_add(other.fen).unwrap_or(Fen::MAX);
+    }
+
     /// Takes out one thing that is worth `amount`. Returns false, and takes nothing, if it does not fit.
     #[must_use]
     pub fn take(&mut self, amount: Fen) -> bool {
@@ -65,6 +76,13 @@ mod tests {
         assert_eq!(tally(0, u64::MAX).checked_add(tally(0, 1)), None);
         assert_eq!(tally(0, 30).checked_sub(tally(1, 5)), None);
         assert_eq!(tally(2, 4).checked_sub(tally(1, 5)), None);
+    }
+
+    #[test]
+    fn a_sum_of_foreign_figures_stays_at_the_maximum() {
+        let mut sum = tally(1, u64::MAX - 1);
+        sum.accumulate(tally(1, 5));
+        assert_eq!(sum, tally(2, u64::MAX));
     }
 
     #[test]

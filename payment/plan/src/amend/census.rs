@@ -12,13 +12,12 @@ use ticket::file::TicketFile;
 use ticket::id::{BatchId, FileNo, SlotNo};
 use ticket::keys::KeyList;
 use ticket::manifest::{FileEntry, ManifestFile};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::open::{OpenKeyring, Packet};
 use world::disk::RealDisk;
 
 use super::base::Base;
 use crate::error::BuildError;
-use crate::tally::Tally;
 
 /// A slot, and the amendment that minted some of its files.
 pub(super) type LotId = (SlotNo, Option<AmendmentId>);
@@ -37,7 +36,7 @@ pub(super) struct Stock {
 
 impl Stock {
     pub fn add(&mut self, other: &Stock) {
-        self.sum.add(other.sum);
+        self.sum.accumulate(other.sum);
         for (face, count) in &other.faces {
             *self.faces.entry(*face).or_default() += count;
         }
@@ -66,7 +65,10 @@ impl<'a> Census<'a> {
                     left = left.checked_sub(carried.packets()).expect("a file holds what is carried from it");
                 }
                 let lots = census.stocks.entry(part.batch).or_default();
-                lots.entry(lot_of(&file.entry)).or_default().sum.add(Tally::new(left.count, left.amount_fen));
+                lots.entry(lot_of(&file.entry))
+                    .or_default()
+                    .sum
+                    .accumulate(Tally::new(left.count, left.amount_fen));
             }
         }
         Ok(census)
@@ -133,12 +135,12 @@ fn carry(base: &Base, unclaimed: &BTreeMap<FileNo, Vec<CarriedRange>>) -> Result
         let mut sums: BTreeMap<BatchId, Tally> = BTreeMap::new();
         open(base, &keys, entry, |packet| {
             if ranges.iter().any(|range| range.indices().contains(&packet.position.index)) {
-                sums.entry(packet.id.batch).or_default().add(Tally::new(1, packet.amount));
+                sums.entry(packet.id.batch).or_default().accumulate(Tally::one(packet.amount));
             }
         })?;
         let part = |(batch, sum): (BatchId, Tally)| {
-            let count = u32::try_from(sum.packets).expect("at most a file's records");
-            FileBatch { batch, count, amount_fen: Fen::new(sum.fen) }
+            let count = u32::try_from(sum.count).expect("at most a file's records");
+            FileBatch { batch, count, amount_fen: sum.fen }
         };
         Ok(Carried { file: entry.no, ranges, batches: sums.into_iter().map(part).collect() })
     };

@@ -5,11 +5,10 @@
 //!
 //! Invariant: what has gone out and the rest together never exceed the row, in money or in packets.
 
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 
 use super::census::Stock;
 use crate::budget::{Batch, Split};
-use crate::tally::Tally;
 
 /// Returns the rest of a row after the packets in slots that have begun. For tiers, `begun` must have its
 /// faces counted. The error says why the row is too small.
@@ -23,20 +22,24 @@ pub(super) fn rest(batch: &Batch, begun: &Stock) -> Result<Stock, String> {
             begun.sum
         )
     };
-    let packets = batch.count.checked_sub(begun.sum.packets).ok_or_else(too_small)?;
-    let fen = batch.total.get().checked_sub(begun.sum.fen).ok_or_else(too_small)?;
+    let packets = batch.count.checked_sub(begun.sum.count).ok_or_else(too_small)?;
+    let fen = batch.total.get().checked_sub(begun.sum.fen.get()).ok_or_else(too_small)?;
     let mut rest = Stock::default();
     if let Split::Tiers(tiers) = &batch.split {
         for tier in tiers {
             let count = tier.count.saturating_sub(begun.faces.get(&tier.face).copied().unwrap_or(0));
-            rest.sum.add(Tally { packets: count, fen: count * tier.face.get() });
+            rest.sum.accumulate(Tally::new(count, Fen::new(count * tier.face.get())));
             rest.faces.insert(tier.face, count);
         }
-        return if rest.sum.packets <= packets && rest.sum.fen <= fen { Ok(rest) } else { Err(too_small()) };
+        return if rest.sum.count <= packets && rest.sum.fen.get() <= fen {
+            Ok(rest)
+        } else {
+            Err(too_small())
+        };
     }
     let (min, max) = bounds(batch);
-    rest.sum.packets = packets.min(fen / min);
-    rest.sum.fen = fen.min(rest.sum.packets.saturating_mul(max));
+    let count = packets.min(fen / min);
+    rest.sum = Tally::new(count, Fen::new(fen.min(count.saturating_mul(max))));
     Ok(rest)
 }
 
@@ -57,14 +60,13 @@ pub(super) fn has_same_packets(was: &Batch, is: &Batch) -> bool {
 
 /// Returns `rest` without `kept`; `None` if that is negative, or cannot be split as the batch says.
 pub(super) fn without(batch: &Batch, rest: &Stock, kept: &Stock) -> Option<Stock> {
-    let packets = rest.sum.packets.checked_sub(kept.sum.packets)?;
-    let fen = rest.sum.fen.checked_sub(kept.sum.fen)?;
+    let sum = rest.sum.checked_sub(kept.sum)?;
     let mut faces = rest.faces.clone();
     for (face, count) in &kept.faces {
         let left = faces.get_mut(face)?;
         *left = left.checked_sub(*count)?;
     }
     let (min, max) = bounds(batch);
-    let fits = (packets.saturating_mul(min)..=packets.saturating_mul(max)).contains(&fen);
-    fits.then_some(Stock { sum: Tally { packets, fen }, faces })
+    let fits = (sum.count.saturating_mul(min)..=sum.count.saturating_mul(max)).contains(&sum.fen.get());
+    fits.then_some(Stock { sum, faces })
 }

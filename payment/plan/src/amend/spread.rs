@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::Rng;
 use ticket::id::{BatchId, SlotNo};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::record::Kind;
 
 use super::base::Base;
@@ -28,7 +28,7 @@ use crate::error::BuildError;
 use crate::inputs::Plan;
 use crate::round::Table;
 use crate::seeds::{Purpose, Seeds};
-use crate::tally::Tally;
+use crate::tally::compare_means;
 
 /// Lots that a slot may have. Nodes claim from each separately, so more are merged.
 const LOTS_MAX: usize = 4;
@@ -126,7 +126,7 @@ fn replan(
     if !has_slots {
         rest = Stock::default();
     }
-    let unplanned = batch.total.get() - begun.sum.fen - rest.sum.fen;
+    let unplanned = batch.total.get() - begun.sum.fen.get() - rest.sum.fen.get();
     if 0 < unplanned {
         let why =
             if has_slots { "do not fit its packets" } else { "have no slot left with a share of their kind" };
@@ -138,7 +138,7 @@ fn replan(
     }
 
     let all = total(&kept).sum;
-    let is_covered = all.packets <= rest.sum.packets && all.fen <= rest.sum.fen;
+    let is_covered = all.count <= rest.sum.count && all.fen <= rest.sum.fen;
     let is_alike = row_of(&base.plan, batch.id).is_some_and(|was| has_same_packets(was, batch));
     kept.retain(|slot, _| {
         let has_share = 0 < lineup.weights.of(batch.kind, *slot);
@@ -151,7 +151,7 @@ fn replan(
     let has_grown = all != rest.sum;
     let line = |face: Option<Fen>, sum: Tally| {
         let count =
-            |stock: &Stock| face.map_or(stock.sum.packets, |it| stock.faces.get(&it).copied().unwrap_or(0));
+            |stock: &Stock| face.map_or(stock.sum.count, |it| stock.faces.get(&it).copied().unwrap_or(0));
         let held = |slot: SlotNo| kept.get(&slot).map(count);
         Line {
             batch: batch.id,
@@ -164,10 +164,10 @@ fn replan(
         [] => vec![line(None, added.sum)],
         _ => {
             let faces = added.faces.iter();
-            faces.map(|(face, n)| line(Some(*face), Tally { packets: *n, fen: n * face.get() })).collect()
+            faces.map(|(face, n)| line(Some(*face), Tally::new(*n, Fen::new(n * face.get())))).collect()
         }
     };
-    lines.retain(|line| 0 < line.sum.packets);
+    lines.retain(|line| 0 < line.sum.count);
     Ok((kept.into_keys().collect(), lines))
 }
 
@@ -211,23 +211,23 @@ fn divide(kind: Kind, lines: Vec<Line>, slots: &[SlotNo], seeds: &Seeds, minted:
     let mut rng = seeds.stream(Purpose::SLOTS, kind as u64);
     let mut lines: Vec<(u32, Line)> = lines.into_iter().map(|line| (rng.next_u32(), line)).collect();
     lines.sort_by(|(draw, line), (other_draw, other)| {
-        other.sum.compare_mean(line.sum).then(draw.cmp(other_draw))
+        compare_means(other.sum, line.sum).then(draw.cmp(other_draw))
     });
     let mut packets = Table::new(slots.len());
     for (_, line) in &lines {
-        packets.push(line.sum.packets, line.weights.iter().copied());
+        packets.push(line.sum.count, line.weights.iter().copied());
     }
     let packets = packets.round(&mut rng);
     let mut money = Table::new(slots.len());
     for ((_, line), counts) in lines.iter().zip(packets.chunks(slots.len())) {
-        money.push(line.sum.fen, counts.iter().copied());
+        money.push(line.sum.fen.get(), counts.iter().copied());
     }
     let money = money.round(&mut rng);
     for (cell, (packets, fen)) in packets.into_iter().zip(money).enumerate().filter(|(_, (n, _))| 0 < *n) {
         let (_, line) = &lines[cell / slots.len()];
         let faces = line.face.map(|face| (face, packets)).into_iter().collect();
         let stock = minted.entry(slots[cell % slots.len()]).or_default().entry(line.batch).or_default();
-        stock.add(&Stock { sum: Tally { packets, fen }, faces });
+        stock.add(&Stock { sum: Tally::new(packets, Fen::new(fen)), faces });
     }
 }
 
@@ -261,8 +261,8 @@ fn shares_of(plan: &Plan, stocks: &BTreeMap<BatchId, Stock>) -> Vec<SlotShare> {
         let tiers = batches[place].split.tiers().iter();
         SlotShare {
             batch: u32::try_from(place).expect("batches have 16-bit ids"),
-            count: stock.sum.packets,
-            total_fen: stock.sum.fen,
+            count: stock.sum.count,
+            total_fen: stock.sum.fen.get(),
             tiers: tiers.map(|tier| stock.faces.get(&tier.face).copied().unwrap_or(0)).collect(),
         }
     };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use sheet::error::{Fault, Place, quoted};
 use sheet::row::{Cell, Form, Row};
 use sheet::words::{self, Sum};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 
 use super::batch::{Fields, Id, Layout, RowReader};
 use super::bounds::Order;
@@ -20,7 +20,6 @@ use super::worksheet::{Sheet, too_many_batches};
 use super::{Budget, doubts, terms};
 use crate::input_file::Origin;
 use crate::limits::{BATCH_COUNT_MAX, PACKETS_MAX, TOTAL_FEN_MAX};
-use crate::tally::Tally;
 
 struct Table<'a> {
     layout: Layout<'a>,
@@ -81,7 +80,7 @@ fn amounts<'a>(header: &'a Header, rows: &'a [Row]) -> impl Iterator<Item = &'a 
 }
 
 fn is_within_limits(tally: Tally) -> bool {
-    tally.packets <= PACKETS_MAX && tally.fen <= TOTAL_FEN_MAX
+    tally.count <= PACKETS_MAX && tally.fen.get() <= TOTAL_FEN_MAX
 }
 
 impl<'a> Table<'a> {
@@ -244,12 +243,11 @@ impl<'a> Table<'a> {
         };
         self.has_doubtful_sums |= fields.order.as_ref().is_some_and(Order::has_doubtful_total);
         let was_within = is_within_limits(self.all);
-        self.all.add(Tally::new(count, total));
-        self.since_last_sum.add(Tally::new(count, total));
+        self.all.accumulate(Tally::new(count, total));
+        self.since_last_sum.accumulate(Tally::new(count, total));
         if was_within && !is_within_limits(self.all) {
-            let Tally { packets, fen } = self.all;
-            let message =
-                format!("up to this line the budget has {packets} packets and {} yuan", Fen::new(fen));
+            let Tally { count: packets, fen } = self.all;
+            let message = format!("up to this line the budget has {packets} packets and {fen} yuan");
             let cure =
                 format!("an event holds at most {PACKETS_MAX} packets and {} yuan", Fen::new(TOTAL_FEN_MAX));
             reader.note(
@@ -269,16 +267,14 @@ impl<'a> Table<'a> {
         let mut reader = RowReader::new(self.layout, row);
         let packets = is_stated(Column::Count).then(|| reader.count()).flatten();
         let total = is_stated(Column::Total).then(|| reader.money(Column::Total)).flatten();
-        if let Some(packets) = packets.filter(|packets| *packets != expected.packets) {
-            let message =
-                format!("this sum says {packets} packets, but the batches have {}", expected.packets);
-            let chinese = format!("合计是 {packets} 个，而各批次共 {} 个", expected.packets);
+        if let Some(packets) = packets.filter(|packets| *packets != expected.count) {
+            let message = format!("this sum says {packets} packets, but the batches have {}", expected.count);
+            let chinese = format!("合计是 {packets} 个，而各批次共 {} 个", expected.count);
             reader.note(Column::Count, Fault::new(message, CURE).zh(chinese, CURE_IN_CHINESE));
         }
-        if let Some(total) = total.filter(|total| total.get() != expected.fen) {
-            let message =
-                format!("this sum says {total} yuan, but the batches hold {}", Fen::new(expected.fen));
-            let chinese = format!("合计是 {total} 元，而各批次共 {} 元", Fen::new(expected.fen));
+        if let Some(total) = total.filter(|total| *total != expected.fen) {
+            let message = format!("this sum says {total} yuan, but the batches hold {}", expected.fen);
+            let chinese = format!("合计是 {total} 元，而各批次共 {} 元", expected.fen);
             reader.note(Column::Total, Fault::new(message, CURE).zh(chinese, CURE_IN_CHINESE));
         }
         if header.is_own_money && row.cells.iter().all(|cell| words::sum(&cell.text).is_none()) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use proptest::prelude::*;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use world::rng::Seed;
 
 use super::{BUDGET, SCRIPT, mean_and_deviation};
@@ -15,7 +15,6 @@ use crate::apportion::{SlotShare, apportion, divide, judge};
 use crate::budget::{Batch, Split};
 use crate::inputs::{Plan, parse};
 use crate::seeds::Seeds;
-use crate::tally::Tally;
 
 /// A plan of these lines (without id, sponsor and day) with these shares of the slots for all kinds.
 fn plan(lines: &[String], shares: [u32; 3]) -> Plan {
@@ -50,7 +49,7 @@ fn check(plan: &Plan, shares: [u32; 3], seed: u64) {
     for ((slot, share), parts) in (0u16..).zip(shares).zip(divided(plan, seed)) {
         for (at, batch) in (0u32..).zip(&plan.budget.batches) {
             let part = parts.iter().find(|part| part.batch == at).cloned().unwrap_or_default();
-            found.insert((slot, at), Tally { packets: part.count, fen: part.total_fen });
+            found.insert((slot, at), Tally::new(part.count, Fen::new(part.total_fen)));
             for (tier, face) in batch.split.tiers().iter().enumerate() {
                 let count = part.tiers.get(tier).copied().unwrap_or(0);
                 let due = face.count as f64 * f64::from(share) / 10_000.0;
