@@ -35,7 +35,7 @@ mod tail;
 
 pub(crate) use accepted::count_settled;
 pub use checkpoint::FORMAT as CHECKPOINT_FORMAT;
-pub use plan::{Difference, Tally};
+pub use plan::Difference;
 pub use progress::{Observer, Progress, Stage};
 pub use report::{FindingKind, Report};
 pub use spill::SpillError;

@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use world::text::grouped;
 
-pub use self::tally::Tally;
+pub use self::tally::{PacketTally, Tally};
 
 const FEN_PER_YUAN: u64 = 100;
 

@@ -11,10 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsvr::api::{Kv, KvError};
-use serde::Serialize;
 use ticket::id::{BuildId, PacketId};
 use ticket::manifest::Manifest;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 use ticket::user::{Login, User};
 
@@ -60,25 +59,12 @@ pub enum Obstacle {
     OverLimit { user: User, of: &'static str, most: u32, opened: u32 },
 }
 
-/// Packets that were new to their purses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Released {
-    pub packets: u64,
-    pub fen: Fen,
-}
-
-impl Released {
-    pub fn merge(&mut self, other: Released) {
-        self.packets += other.packets;
-        self.fen = self.fen.checked_add(other.fen).expect("the plan's packets add up to a budget");
-    }
-}
-
 /// Purses that are signed, and not yet stored.
 #[derive(Debug, Default)]
 pub struct Prepared {
     additions: Vec<Addition>,
-    pub new: Released,
+    /// Packets that are new to their purses.
+    pub new: Tally,
     /// Users who are left out.
     pub obstacles: Vec<Obstacle>,
 }
@@ -86,7 +72,7 @@ pub struct Prepared {
 impl Prepared {
     /// Stores the purses. Their rows must be credited by now. `KvError::Refused` means that another release
     /// changed a purse meanwhile: prepare again.
-    pub async fn commit(self, kv: &dyn Kv) -> Result<Released, KvError> {
+    pub async fn commit(self, kv: &dyn Kv) -> Result<Tally, KvError> {
         let commands: Vec<PurseCommand> =
             self.additions.into_iter().map(|addition| PurseCommand::Release(addition.release)).collect();
         let answers = store::execute(kv, &commands).await;
@@ -211,7 +197,7 @@ impl Releaser {
             return Err(Obstacle::TooMany(user).into());
         }
         self.check_limits(user, &credits)?;
-        rows.iter().for_each(|row| prepared.new.merge(Released { packets: 1, fen: row.amount }));
+        rows.iter().for_each(|row| prepared.new.add(row.amount));
         let release = Release::sign(self.build, user.login(), credits, &self.key);
         prepared.additions.push(Addition { release, rows: rows.into_iter().cloned().collect() });
         Ok(())

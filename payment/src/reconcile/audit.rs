@@ -8,7 +8,7 @@ use std::fmt::Arguments;
 
 use ticket::id::{BatchId, PacketId, SlotNo, UserId};
 use ticket::manifest::{BatchEntry, Manifest};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::user_limits::LimitKind;
 use world::UnixMs;
 
@@ -122,7 +122,7 @@ impl<'a> Auditor<'a> {
             self.finding(Finding::File { file: file.0, reason: reason.clone() });
         }
         for (batch, tally) in &slice.batches {
-            self.line(*batch).plan.merge(*tally);
+            self.line(*batch).plan.accumulate(*tally);
         }
         for (packet, users) in &slice.doubles {
             self.list_at_packet(Section::Issues, *packet);
@@ -134,7 +134,6 @@ impl<'a> Auditor<'a> {
     pub fn row(&mut self, row: &Row, slice: &PlanSlice) -> bool {
         let packet = row.packet;
         let user = row.user;
-        let fen = row.amount.get();
         let judged = slice.judge(row);
         self.list_if_unconfirmed(row, judged);
         let line = self.line(packet.batch);
@@ -142,7 +141,7 @@ impl<'a> Auditor<'a> {
             RowState::Credited => &mut line.credited,
             RowState::Pending => &mut line.pending,
             RowState::Rejected(reason) => {
-                line.rejected.add(fen);
+                line.rejected.accumulate(Tally::one(row.amount));
                 self.rejection(packet, user, row.amount, reason);
                 match (judged == Ok(true), reason.is_suspicious()) {
                     _ if reason == Reason::Closed => self.difference(row, Difference::Closed),
@@ -154,7 +153,7 @@ impl<'a> Auditor<'a> {
                 return false;
             }
         };
-        tally.add(fen);
+        tally.accumulate(Tally::one(row.amount));
         if let Some(transfer) = Transfer::of_row(row) {
             self.book(format_args!("row of {packet}"), transfer);
         }
@@ -190,7 +189,7 @@ impl<'a> Auditor<'a> {
     pub fn rejection(&mut self, packet: PacketId, user: UserId, amount: Fen, reason: Reason) {
         let fen = amount.get();
         let reason = reason.code();
-        self.report.rejections.entry(reason).or_default().add(fen);
+        self.report.rejections.entry(reason).or_default().accumulate(Tally::one(amount));
         self.rejections.add(self.rank, RejectionLine { packet, user, fen, reason });
     }
 
@@ -254,8 +253,8 @@ impl<'a> Auditor<'a> {
         let sum = |figure: fn(&BatchLine) -> u64| batches.iter().map(figure).fold(0, u64::saturating_add);
         let totals = Totals {
             budget_fen: sum(|line| line.budget_fen),
-            credited_fen: sum(|line| line.credited.fen),
-            pending_fen: sum(|line| line.pending.fen),
+            credited_fen: sum(|line| line.credited.fen.get()),
+            pending_fen: sum(|line| line.pending.fen.get()),
             refunded_fen: sum(|line| line.refunded_fen),
             unissued_fen: sum(|line| line.unissued_fen),
             packets: sum(|line| line.plan.count),
@@ -273,9 +272,9 @@ impl<'a> Auditor<'a> {
     fn check_batch(&mut self, line: &mut BatchLine, complete: bool) {
         let batch = line.batch;
         let budget = signed(line.budget_fen);
-        let plan_fen = line.plan.fen.saturating_add(line.withdrawn_fen);
+        let plan_fen = line.plan.fen.get().saturating_add(line.withdrawn_fen);
         let plan = signed(plan_fen);
-        let spent = [line.credited.fen, line.pending.fen, line.refunded_fen];
+        let spent = [line.credited.fen.get(), line.pending.fen.get(), line.refunded_fen];
         let spent = spent.into_iter().fold(0, u64::saturating_add);
         line.unissued_fen = plan_fen.saturating_sub(spent);
         self.equal(batch, rule::FILES_HOLD_BUDGET, budget, plan);
@@ -378,7 +377,7 @@ mod tests {
     #[test]
     fn a_large_event_bears_one_forgery_in_ten_thousand() {
         let test = TestBuild::new();
-        let credited = super::super::plan::Tally { count: 200 * ACCEPTED_PER_SUSPICIOUS, fen: 0 };
+        let credited = Tally::new(200 * ACCEPTED_PER_SUSPICIOUS, Fen::ZERO);
         for (count, found) in [(200, 0), (201, 1)] {
             let mut auditor = Auditor::new(&test.manifest, UnixMs(1));
             auditor.report.unread_messages = count;

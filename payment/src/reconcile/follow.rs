@@ -43,7 +43,7 @@ use ticket::control::{EVENT_KEY, EventRecord, decode};
 use ticket::file::FileError;
 use ticket::id::PacketId;
 use ticket::journal::ChunkName;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
 
 use self::delay::Delay;
@@ -58,11 +58,10 @@ use self::records::Records;
 use self::sweep::Sweep;
 use super::Sources;
 use super::audit::read_row;
-use super::plan::Tally;
 use crate::events::{self, Backlog};
 use crate::keyspace::{self, AccountKind};
 use crate::payout::log::{LogError, PayoutLog};
-use crate::payout::releaser::{Released, Releaser};
+use crate::payout::releaser::Releaser;
 use crate::reconcile::report::FindingKind;
 use crate::refund;
 use crate::row::Row;
@@ -106,7 +105,7 @@ pub struct Follower {
     sweep_at: Duration,
     unanswered: Option<Unanswered>,
     credited: Tally,
-    released: Released,
+    released: Tally,
     ignored_chunks: u64,
 }
 
@@ -133,7 +132,7 @@ impl Follower {
             sweep_at: Duration::ZERO,
             unanswered: None,
             credited: Tally::default(),
-            released: Released::default(),
+            released: Tally::default(),
             ignored_chunks: 0,
         })
     }
@@ -307,7 +306,7 @@ impl Follower {
             balances.map(|(_, fen)| u64::try_from(fen).unwrap_or(0)).fold(0, u64::saturating_add)
         };
         let credited = total(AccountKind::Payable);
-        let confirmed = self.known.confirmed.fen;
+        let confirmed = self.known.confirmed.fen.get();
         if credited < confirmed {
             return Err(FollowError::Rewound {
                 credited: Fen::new(credited),

@@ -35,12 +35,13 @@ use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
 use ticket::keys::{KeyList, ProofMaster, endorsement};
 use ticket::manifest::Manifest;
+use ticket::money::Tally;
 use ticket::sign::VerifyingKey;
 use ticket::user::NameKey;
 use world::UnixMs;
 
 use super::audit::Auditor;
-use super::plan::{Difference, PlanFiles, PlanSlice, Tally};
+use super::plan::{Difference, PlanFiles, PlanSlice};
 use super::ranked::Section;
 use super::report::Finding;
 use super::tail::{Claim, LOST_MS_MAX, Tail};
@@ -261,7 +262,7 @@ impl<'a> Journals<'a> {
         let Some(owner) = self.owner(row) else {
             return auditor.difference(row, Difference::NotIssued);
         };
-        auditor.report.unjournalled.add(row.amount.get());
+        auditor.report.unjournalled.accumulate(Tally::one(row.amount));
         let at = row.issued_ms;
         if tails.get(&owner).is_some_and(|tail| tail.has(row.file, row.index, at)) {
             return auditor.report.explained.add(process_name(&owner), row);
@@ -276,7 +277,7 @@ impl<'a> Journals<'a> {
         let mut skipped = Tally::default();
         for file in slice.files() {
             for range in self.owned.get(&file).into_iter().flatten() {
-                skipped.merge(slice.skipped(file, range.clone()));
+                skipped.accumulate(slice.skipped(file, range.clone()));
             }
         }
         skipped

@@ -16,7 +16,7 @@ use ticket::id::{BatchId, FileNo, KeyId, PacketId, SlotNo, UserId};
 use ticket::journal::JournalEntry;
 use ticket::keys::{BuildSecret, KeyList};
 use ticket::manifest::{FileBatch, Manifest, ManifestFile, load_signed};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::open::{OpenKeyring, Packet};
 use ticket::sign::VerifyingKey;
 use ticket::user::NameKey;
@@ -25,24 +25,6 @@ use world::disk::Disk;
 use super::{Sizes, Sources};
 use crate::keyspace::BuildTag;
 use crate::row::Row;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Tally {
-    pub count: u64,
-    pub fen: u64,
-}
-
-impl Tally {
-    pub fn add(&mut self, fen: u64) {
-        self.merge(Tally { count: 1, fen });
-    }
-
-    pub fn merge(&mut self, other: Tally) {
-        self.count = self.count.checked_add(other.count).expect("fewer than 2^64 packets exist");
-        // A plan's packets are u24; rows may say anything, and a sum stuck at the top is a mismatch.
-        self.fen = self.fen.saturating_add(other.fen);
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -249,20 +231,20 @@ impl PlanSlice {
     fn add(&mut self, file: &ManifestFile, places: Vec<Place>) -> Result<(), String> {
         let mut batches: BTreeMap<BatchId, Tally> = BTreeMap::new();
         for place in &places {
-            batches.entry(BatchId(place.batch)).or_default().add(u64::from(place.amount));
+            batches.entry(BatchId(place.batch)).or_default().add(Fen::new(place.amount.into()));
         }
-        let tally = |of: &FileBatch| Tally { count: u64::from(of.count), fen: of.amount_fen.get() };
+        let tally = |of: &FileBatch| Tally { count: u64::from(of.count), fen: of.amount_fen };
         let said = file.batches.iter().filter(|part| 0 < part.count).map(|part| (part.batch, tally(part)));
         let agrees = places.len() == file.entry.count as usize && batches == said.collect();
         for range in self.carried.get(&file.entry.no).into_iter().flatten() {
             for place in places.get(range.start as usize..range.end as usize).unwrap_or_default() {
                 let tally = batches.get_mut(&BatchId(place.batch)).expect("every place was counted");
-                tally.count -= 1;
-                tally.fen -= u64::from(place.amount);
+                let was_counted = tally.take(Fen::new(place.amount.into()));
+                assert!(was_counted, "every place was counted");
             }
         }
         for (batch, tally) in batches {
-            self.batches.entry(batch).or_default().merge(tally);
+            self.batches.entry(batch).or_default().accumulate(tally);
         }
         let before = self.files.insert(file.entry.no, (file.entry.slot, places));
         assert!(before.is_none(), "file {} is added once", file.entry.no);
@@ -302,7 +284,7 @@ impl PlanSlice {
         let mut skipped = Tally::default();
         for (index, place) in range.zip(places.unwrap_or_default()) {
             if place.user.is_none() && !self.is_carried(file, index) {
-                skipped.add(u64::from(place.amount));
+                skipped.add(Fen::new(place.amount.into()));
             }
         }
         skipped

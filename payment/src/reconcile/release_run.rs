@@ -25,18 +25,19 @@ use futures_util::future::BoxFuture;
 use kvsvr::api::{Kv, KvError};
 use ticket::id::{BuildId, PacketId};
 use ticket::keys::KeyList;
+use ticket::money::Tally;
 use ticket::user::Login;
 use world::mutant::{Mutant, armed};
 
 use super::credit::{CreditError, current_keys};
 use super::journals::Journals;
-use super::plan::{PlanFiles, PlanSlice, Tally};
+use super::plan::{PlanFiles, PlanSlice};
 use super::slices::{Slices, rows_in_state, sorted_row};
 use super::spill::{Sorted, Sorter, SpillError};
 use super::{ReconcileError, Report, Sources, Stage};
 use crate::payout::id::PurseId;
 use crate::payout::purse::CREDITS_MAX;
-use crate::payout::releaser::{Obstacle, ReleaseError, Released, Releaser};
+use crate::payout::releaser::{Obstacle, ReleaseError, Releaser};
 use crate::payout::store;
 use crate::row::{Row, RowState};
 
@@ -51,7 +52,7 @@ const OBSTACLES_MAX: usize = 1_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReleaseOutcome {
     /// Packets that were in no purse before.
-    pub released: Released,
+    pub released: Tally,
     /// Credited packets that were left out, because they are not confirmed, their user is blocked, or they
     /// exceed the ceiling.
     pub left: Tally,
@@ -123,7 +124,7 @@ async fn confirm(
             if is_confirmed(&row, &slice, &journals, &keys, report) || armed(Mutant::InstantUnjudged) {
                 confirmed.push(row.user.0, &[record])?;
             } else {
-                left.add(row.amount.get());
+                left.accumulate(Tally::one(row.amount));
             }
             compared += 1;
         }
@@ -191,7 +192,7 @@ async fn release_what_fits(
             Err(error) => return Err(error),
         }
     }
-    outcome.left.merge(in_no_purse(kv, build, rest.iter().collect()).await?);
+    outcome.left.accumulate(in_no_purse(kv, build, rest.iter().collect()).await?);
     Ok(())
 }
 
@@ -217,10 +218,10 @@ async fn release_all_or_none(
             Err(error) => return Err(error.into()),
         }
     };
-    outcome.released.merge(new);
+    outcome.released.accumulate(new);
     let blocked: BTreeSet<Login> = obstacles.iter().map(blocked_user).collect();
     let blocked_rows = rows.iter().filter(|row| blocked.contains(&row.login())).collect();
-    outcome.left.merge(in_no_purse(kv, build, blocked_rows).await?);
+    outcome.left.accumulate(in_no_purse(kv, build, blocked_rows).await?);
     outcome.blocked_users += obstacles.len() as u64;
     let room = OBSTACLES_MAX - outcome.obstacles.len();
     outcome.obstacles.extend(obstacles.into_iter().take(room));
@@ -241,7 +242,7 @@ async fn in_no_purse(kv: &dyn Kv, build: BuildId, rows: Vec<&Row>) -> Result<Tal
     let in_purses: BTreeSet<PacketId> = credits.map(|credit| credit.packet).collect();
     let mut lacking = Tally::default();
     for row in rows.into_iter().filter(|row| !in_purses.contains(&row.packet)) {
-        lacking.add(row.amount.get());
+        lacking.accumulate(Tally::one(row.amount));
     }
     Ok(lacking)
 }

@@ -12,13 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use ticket::control::is_zero;
 use ticket::id::{BatchId, BuildId, PacketId, UserId};
+use ticket::money::Tally;
 use ticket::sign::{BadSignature, Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
 pub use self::explained::{Explained, ExplainedPacket};
 pub use self::kind::FindingKind;
 pub use self::payouts::{Discrepancy, PayoutFigures, PayoutFinding, RowFault, StatementFile};
-use super::plan::{Difference, Tally};
+use super::plan::Difference;
 use crate::amended::AmendmentSummary;
 
 pub const FORMAT: u32 = 1;
@@ -255,7 +256,7 @@ impl Report {
     pub fn unexplained(&self) -> Tally {
         Tally {
             count: self.unjournalled.count.saturating_sub(self.explained.total.count),
-            fen: self.unjournalled.fen.saturating_sub(self.explained.total.fen),
+            fen: self.unjournalled.fen.checked_sub(self.explained.total.fen).unwrap_or_default(),
         }
     }
 

@@ -237,7 +237,7 @@ impl Comparison<'_, '_> {
                 self.journals.explain(&row, tails, self.auditor);
             }
         }
-        self.auditor.report.skipped.merge(self.journals.skipped(&slice));
+        self.auditor.report.skipped.accumulate(self.journals.skipped(&slice));
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use ticket::proof::PROOF_LEN;
 use world::UnixMs;
 
 use super::credit::{CreditError, Credited, credit};
-use super::plan::{Difference, Tally};
+use super::plan::Difference;
 use super::report::{Finding, Verdict};
 use super::{Observer, Sources, Stage};
 use crate::books::Command;

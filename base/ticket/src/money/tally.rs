@@ -13,6 +13,15 @@ pub struct Tally {
     pub fen: Fen,
 }
 
+/// For `#[serde(with = "PacketTally")]`: a tally whose JSON calls the count `packets`.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Tally")]
+pub struct PacketTally {
+    #[serde(rename = "packets")]
+    count: u64,
+    fen: Fen,
+}
+
 impl Tally {
     pub const fn new(count: u64, fen: Fen) -> Tally {
         Tally { count, fen }

@@ -296,7 +296,7 @@ impl<'a> Procedure<'a> {
         }
         let message = format!(
             "{} yuan are credited but cannot be released; `hongbao reconcile run --release` says why",
-            yuan(left.fen)
+            yuan(left.fen.get())
         );
         if options.accept.is_empty() || !obstacles.is_empty() {
             return Err(OpError::new(ErrorKind::Unverified, message));

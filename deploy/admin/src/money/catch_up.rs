@@ -22,7 +22,7 @@ use access::records;
 use futures_util::future::BoxFuture;
 use kvsvr::api::{Kv, KvError};
 use payment::payout::mandate::{Scope, SignedTerms, Terms};
-use payment::payout::release::{Released, Releaser};
+use payment::payout::release::Releaser;
 use payment::payout::settings::{Backend, Settings};
 use payment::payout::store::{self, StoreError};
 use payment::reconcile::Sources;
@@ -32,7 +32,6 @@ use payment::refund::check_drained;
 use payment::restored::{self, Restored};
 use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
-use ticket::money::Fen;
 use world::mutant::{Mutant, armed};
 use world::text::printable;
 
@@ -209,8 +208,7 @@ impl Run<'_> {
             }
         }
         if self.options.dry_run {
-            account.released =
-                Released { packets: survey.log.missing.count, fen: Fen::new(survey.log.missing.fen) };
+            account.released = survey.log.missing;
             return Ok(());
         }
 

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use payment::reconcile::follow::explained_max;
-use payment::reconcile::{FindingKind, Report, Tally};
-use ticket::money::{Fen, yuan};
+use payment::reconcile::{FindingKind, Report};
+use ticket::money::{Fen, Tally, yuan};
 use world::text::grouped;
 
 use crate::error::{ErrorKind, OpError};
@@ -124,7 +124,7 @@ pub(super) fn findings_to_approve(report: &Report) -> Vec<String> {
     };
     let mut findings: Vec<String> = kinds_found(report).into_iter().map(with_count).collect();
     if !report.explained.is_empty() {
-        findings.push(explained_up_to(report.explained.total.fen));
+        findings.push(explained_up_to(report.explained.total.fen.get()));
     }
     findings
 }
@@ -158,7 +158,7 @@ mod tests {
 
     use super::*;
 
-    const LOST: Tally = Tally { count: 3, fen: 120 };
+    const LOST: Tally = Tally { count: 3, fen: Fen::new(120) };
 
     fn clean() -> Report {
         Report { complete: true, ..Report::default() }
@@ -201,7 +201,7 @@ mod tests {
         report.explained.total = LOST;
         assert_eq!(check(&report, &[]), Ok(()));
         assert_eq!(findings_to_approve(&report), ["up to 1.20 yuan that killed nodes could not journal"]);
-        report.unjournalled.merge(Tally { count: 2, fen: 7 });
+        report.unjournalled.accumulate(Tally { count: 2, fen: Fen::new(7) });
         assert_refused(&report, &[], ErrorKind::Unavailable, "2 packets of 0.07 yuan");
     }
 

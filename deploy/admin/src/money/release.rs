@@ -21,18 +21,18 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::payout::mandate::{self, MandateError, Scope, SignedTerms, Terms};
-use payment::payout::releaser::{Obstacle, Released, Releaser};
+use payment::payout::releaser::{Obstacle, Releaser};
 use payment::payout::settings::Settings;
 use payment::payout::store::{self, StoreError};
 use payment::payout::sums::Sums;
 pub use payment::reconcile::follow::Progress;
 use payment::reconcile::follow::{Follower, Stop};
 use payment::reconcile::release_run::{ReleaseRunError, release};
-use payment::reconcile::{FindingKind, ReconcileError, Report, Tally};
+use payment::reconcile::{FindingKind, ReconcileError, Report};
 use queue::api::Queue;
 use serde_json::json;
 use ticket::id::BuildId;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 use world::{Clock, UnixMs};
 
@@ -90,7 +90,7 @@ pub struct FollowOptions {
 pub struct ReleaseOutcome {
     /// Number of pending packets that were credited.
     pub credited: u64,
-    pub released: Released,
+    pub released: Tally,
     /// Credited packets that were held back.
     pub left: Tally,
     /// True if some were held back because they are newer than the report, whose sum was approved.
@@ -421,6 +421,6 @@ fn acceptable(kinds: &[FindingKind]) -> Result<Vec<FindingKind>> {
     Ok(ACCEPTABLE_WHILE_FOLLOWING.into_iter().filter(|known| kinds.contains(known)).collect())
 }
 
-fn changes(credited: u64, Released { packets, fen }: Released) -> Vec<String> {
+fn changes(credited: u64, Tally { count: packets, fen }: Tally) -> Vec<String> {
     vec![format!("credited: {credited} packets"), format!("released: {packets} packets of {fen} yuan")]
 }

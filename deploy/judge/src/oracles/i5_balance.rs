@@ -216,7 +216,7 @@ fn lines(orders: &[Order], lines: &[BatchLine], forged: &Forged, findings: &mut 
             findings.violation(None, format!("the reconcile does not know batch {batch}"));
             continue;
         };
-        let parts = [line.credited.fen, line.pending.fen, line.refunded_fen, line.unissued_fen];
+        let parts = [line.credited.fen.get(), line.pending.fen.get(), line.refunded_fen, line.unissued_fen];
         let sum: u128 = parts.into_iter().map(u128::from).sum();
         findings.must(line.budget_fen == budget, None, || {
             format!(
@@ -240,8 +240,9 @@ fn lines(orders: &[Order], lines: &[BatchLine], forged: &Forged, findings: &mut 
 fn unordered(orders: &[Order], lines: &[BatchLine], forged: &Forged, findings: &mut Findings) {
     for line in lines.iter().filter(|line| orders.iter().all(|order| order.batch != line.batch)) {
         let has_no_money =
-            [line.budget_fen, line.credited.fen, line.refunded_fen, line.unissued_fen] == [0; 4];
-        let is_forged = forged.get(&line.batch) == Some(&line.pending.fen.saturating_add(line.rejected.fen));
+            [line.budget_fen, line.credited.fen.get(), line.refunded_fen, line.unissued_fen] == [0; 4];
+        let is_forged =
+            forged.get(&line.batch) == Some(&line.pending.fen.get().saturating_add(line.rejected.fen.get()));
         findings.must(has_no_money && is_forged, None, || {
             format!("the reconcile has a batch {} that nobody ordered", line.batch)
         });
@@ -278,8 +279,8 @@ mod tests {
 
     fn check_line(budget_fen: u64, unissued_fen: u64, expected: &[&str]) {
         let mut line = BatchLine { batch: BATCH, budget_fen, unissued_fen, ..BatchLine::default() };
-        line.credited.fen = 50;
-        line.pending.fen = 5;
+        line.credited.fen = Fen::new(50);
+        line.pending.fen = Fen::new(5);
         let mut findings = Findings::new("I5", PROPERTY);
         lines(&[order()], &[line], &Forged::from([(BATCH, 9)]), &mut findings);
         expect(&findings.verdict(|_| String::new()), expected);
@@ -289,8 +290,8 @@ mod tests {
     fn a_batch_that_nobody_ordered_holds_only_forged_packets() {
         let check = |[pending, credited]: [u64; 2], forged: Forged, expected: &[&str]| {
             let mut line = BatchLine { batch: BATCH, ..BatchLine::default() };
-            line.pending.fen = pending;
-            line.credited.fen = credited;
+            line.pending.fen = Fen::new(pending);
+            line.credited.fen = Fen::new(credited);
             let mut findings = Findings::new("I5", PROPERTY);
             unordered(&[], &[line], &forged, &mut findings);
             expect(&findings.verdict(|_| String::new()), expected);

@@ -9,12 +9,11 @@ use admin::money::gate::{self, Objection};
 use admin::money::release::{FollowOptions, ReleaseOptions, Treasury};
 use judge::oracles::i15_paid::Payouts;
 use kvsvr::api::Kv;
-use payment::payout::releaser::Released;
 use payment::payout::store;
 use payment::reconcile::{FindingKind, Report};
 use providers::wallet::embedded::Faults;
 use ticket::id::BuildId;
-use ticket::money::yuan;
+use ticket::money::{Tally, yuan};
 use tokio::time::Instant;
 use world::text::grouped;
 
@@ -96,7 +95,7 @@ pub async fn reconcile_at_rest(money: &Money, connected: &Connected) -> Result<R
 }
 
 /// Releases what the follower has left. The demo accepts no finding. A mismatch breaks an invariant.
-pub async fn release_rest(treasury: &Treasury, connected: &Connected, report: &Report) -> Result<Released> {
+pub async fn release_rest(treasury: &Treasury, connected: &Connected, report: &Report) -> Result<Tally> {
     match treasury.release(connected, report, &ReleaseOptions::default()).await {
         Ok(outcome) => Ok(outcome.released),
         Err(error) if matches!(error.find_cause(), Some(Objection::Mismatches(_))) => {

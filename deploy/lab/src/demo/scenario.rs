@@ -312,7 +312,7 @@ async fn settle_up(
         ));
     }
     let rest = payouts::release_rest(treasury, &demo.connected, &before).await?;
-    demo.timeline.note(format!("the last {} packets match the plan and are released", grouped(rest.packets)));
+    demo.timeline.note(format!("the last {} packets match the plan and are released", grouped(rest.count)));
     let paid = payouts::await_payment(&*demo.kv, demo.event.build, &demo.wallet, &demo.timeline).await?;
     // Everybody has gone home, so nothing is left to be opened.
     let (event, _) = admin::event::active(&demo.connected).await?;

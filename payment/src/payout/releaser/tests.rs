@@ -35,7 +35,7 @@ impl ReleaseFixture {
         self.releaser().prepare(&self.kv, &self.rows(opens)).await.expect("prepared")
     }
 
-    async fn release(&self, opens: &[(u64, usize)]) -> Released {
+    async fn release(&self, opens: &[(u64, usize)]) -> Tally {
         self.prepare(opens).await.commit(&self.kv).await.expect("released")
     }
 
@@ -49,7 +49,7 @@ async fn credits_add_up_in_a_purse_and_each_packet_counts_once() {
     let fixture = ReleaseFixture::new();
     fixture.release(&[(1, 1), (1, 1), (2, 2)]).await;
     let released = fixture.release(&[(1, 1), (1, 17), (2, 2)]).await;
-    assert_eq!(released, Released { packets: 1, fen: fixture.fen(&[17]) });
+    assert_eq!(released, Tally { count: 1, fen: fixture.fen(&[17]) });
     assert_eq!(fixture.purse(1).await.sums().owed, fixture.fen(&[1, 17]));
 }
 
@@ -84,7 +84,7 @@ async fn a_treasurer_never_signs_credits_that_a_voter_added_to_a_purse() {
     fixture.kv.overwrite(forged.id().key(), forged.encode());
     let prepared = fixture.prepare(&[(1, 17)]).await;
     assert_eq!(prepared.obstacles, [Obstacle::NotSigned(UserId(1).into())]);
-    assert_eq!(prepared.new, Released::default());
+    assert_eq!(prepared.new, Tally::default());
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use ticket::control::{EventRecord, decode, key_list_key};
 use ticket::id::PacketId;
 use ticket::keys::KeyList;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::user::Login;
 
 use super::Follower;
@@ -18,10 +18,10 @@ use super::marks::Spot;
 use super::outcome::{FollowError, Stop};
 use crate::books::Command;
 use crate::payout::id::PurseId;
-use crate::payout::releaser::{Obstacle, Released};
+use crate::payout::releaser::Obstacle;
 use crate::payout::store;
 use crate::reconcile::journals::claimant;
-use crate::reconcile::plan::{Difference, Tally};
+use crate::reconcile::plan::Difference;
 use crate::row::{Row, RowState};
 use crate::{bulk, names};
 
@@ -29,7 +29,7 @@ use crate::{bulk, names};
 pub(super) struct Unanswered {
     pub packets: Vec<PacketId>,
     credited: Tally,
-    released: Released,
+    released: Tally,
 }
 
 impl Follower {
@@ -160,7 +160,7 @@ impl Follower {
         let mut credited = Tally::default();
         for row in rows.iter().filter(|row| row.state == RowState::Pending) {
             credits.push(Command::Finish((*row).clone(), None));
-            credited.add(row.amount.get());
+            credited.accumulate(Tally::one(row.amount));
         }
         let packets = rows.iter().map(|row| row.packet).collect();
         self.unanswered.get_or_insert(Unanswered { packets, credited, released: prepared.new });
@@ -168,8 +168,8 @@ impl Follower {
         prepared.commit(&*self.sources.kv).await?;
 
         let Unanswered { credited, released, .. } = self.unanswered.take().expect("it was just set");
-        self.credited.merge(credited);
-        self.released.merge(released);
+        self.credited.accumulate(credited);
+        self.released.accumulate(released);
         rows.into_iter().for_each(|row| self.known.finish(row));
         Ok(())
     }

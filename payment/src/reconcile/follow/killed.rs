@@ -115,7 +115,7 @@ impl Follower {
 
     /// Keeps the earliest of these explained rows that fit below [`explained_max`].
     pub(super) fn keep_approved(&self, rows: &mut Vec<Row>) {
-        let released = Fen::new(self.known.aside(Aside::Vouched).fen);
+        let released = self.known.aside(Aside::Vouched).fen;
         let mut room = explained_max(self.releaser.ceiling()).checked_sub(released);
         rows.sort_by_key(|row| (row.opened_ms, row.packet));
         rows.retain(|row| {

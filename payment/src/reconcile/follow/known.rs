@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ticket::id::{PacketId, UserId};
 use ticket::keys::KeyList;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::open::Packet;
 use ticket::user::NameKey;
 use world::mutant::{Mutant, armed};
 
 use super::marks::{Marks, Spot};
-use crate::reconcile::plan::{Difference, Planned, Tally, difference};
+use crate::reconcile::plan::{Difference, Planned, difference};
 use crate::row::{Reason, Row, RowState};
 
 /// Reason why an accepted row is not done.
@@ -119,7 +119,7 @@ impl Known {
         let spot = Spot::of(row);
         if self.issued.remove(&spot).is_some() {
             self.done.insert(spot);
-            self.confirmed.add(row.amount.get());
+            self.confirmed.accumulate(Tally::one(row.amount));
         } else if !self.is_done(spot) {
             // Its journal may still arrive, and must then be compared.
             self.set_aside(row, Aside::Vouched);
@@ -150,11 +150,11 @@ impl Known {
 
     pub fn aside(&self, why: Aside) -> Tally {
         let (count, fen) = self.aside_sums.get(&why).copied().unwrap_or_default();
-        Tally { count, fen: u64::try_from(fen).unwrap_or(u64::MAX) }
+        Tally { count, fen: u64::try_from(fen).map_or(Fen::MAX, Fen::new) }
     }
 
     /// Returns the money of all accepted rows that the follower has seen.
     pub fn seen_fen(&self) -> u128 {
-        self.aside_sums.values().map(|(_, fen)| fen).sum::<u128>() + u128::from(self.confirmed.fen)
+        self.aside_sums.values().map(|(_, fen)| fen).sum::<u128>() + u128::from(self.confirmed.fen.get())
     }
 }

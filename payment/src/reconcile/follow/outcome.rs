@@ -5,13 +5,13 @@ use queue::api::QueueError;
 use serde::Serialize;
 use ticket::control::EventRecord;
 use ticket::id::UserId;
-use ticket::money::Fen;
+use ticket::money::{Fen, PacketTally, Tally};
 
 use crate::payout::log::LogError;
-use crate::payout::releaser::{Obstacle, ReleaseError, Released};
+use crate::payout::releaser::{Obstacle, ReleaseError};
 use crate::payout::store::StoreError;
 use crate::reconcile::ReconcileError;
-use crate::reconcile::plan::{Difference, Tally};
+use crate::reconcile::plan::Difference;
 use crate::reconcile::report::{Finding, FindingKind};
 use crate::row::Row;
 
@@ -22,7 +22,8 @@ pub struct Progress {
     /// Pending packets that this run has credited.
     pub credited: Tally,
     /// Packets that this run has added to purses.
-    pub released: Released,
+    #[serde(with = "PacketTally")]
+    pub released: Tally,
     /// Opened packets that wait for a journal to name their user.
     pub unjournalled: Tally,
     /// Packets in purses that no journal has: a killed process explains them, or treasurers accepted them.

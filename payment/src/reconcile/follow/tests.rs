@@ -73,7 +73,7 @@ async fn open(scene: &Scene, opens: &[(u64, usize)]) {
 
 fn worth(scene: &Scene, wins: &[(u64, usize)]) -> Tally {
     let mut tally = Tally::default();
-    wins.iter().for_each(|(_, packet)| tally.add(scene.test.packets[*packet].amount.get()));
+    wins.iter().for_each(|(_, packet)| tally.add(scene.test.packets[*packet].amount));
     tally
 }
 
@@ -81,7 +81,7 @@ fn worth(scene: &Scene, wins: &[(u64, usize)]) -> Tally {
 async fn assert_released(scene: &Scene, wins: &[(u64, usize)], when: &str) {
     let stored = scene.audit(&[]);
     let sums = store::sums(&scene.kv, scene.test.build).await.expect("read");
-    assert_eq!(sums.released.get(), worth(scene, wins).fen, "{when}");
+    assert_eq!(sums.released, worth(scene, wins).fen, "{when}");
     for (user, packet) in wins {
         let purse = store::purse(&scene.kv, scene.test.build, &Login::Number(UserId(*user))).await;
         let credits = purse.expect("read").map(|purse| purse.release.credits).unwrap_or_default();
@@ -97,7 +97,7 @@ async fn confirmed_packets_are_credited_and_released() {
     let progress = Run::new(&scene).after(Duration::ZERO).await;
     assert_released(&scene, &WINS, "after one run").await;
     assert_eq!(progress.confirmed, worth(&scene, &WINS));
-    assert_eq!(progress.released.fen.get(), progress.confirmed.fen);
+    assert_eq!(progress.released.fen, progress.confirmed.fen);
     assert_eq!(progress.credited, worth(&scene, &[(1, 1), (2, 6), (4, 17)]));
     assert_eq!(progress.unopened, 0);
     scene.clean_report("after the follower").await;
@@ -111,7 +111,7 @@ async fn a_prompt_open_is_found_by_its_lookup_before_any_sweep() {
     assert_eq!(run.after(Duration::ZERO).await.unopened, 1);
     open(&scene, &[(1, 1)]).await;
     assert!(SECOND < COMPARE_EVERY);
-    assert_eq!(run.after(SECOND).await.released.packets, 1);
+    assert_eq!(run.after(SECOND).await.released.count, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -212,7 +212,7 @@ async fn of_a_revoked_node_only_what_its_journal_confirms_is_released() {
 async fn at_the_ceiling_it_releases_what_fits_and_credits_nothing_else() {
     let wins = [(1, 2), (2, 4), (3, 6)];
     let scene = won(&wins).await;
-    let ceiling = Fen::new(worth(&scene, &wins[..2]).fen);
+    let ceiling = worth(&scene, &wins[..2]).fen;
     let stopped = Run::with(&scene, Injector::default(), ceiling, &[]).catch_up().await;
     assert!(matches!(stopped, Err(FollowError::Ceiling { .. })), "{stopped:?}");
     assert_released(&scene, &wins[..2], "at the ceiling").await;
@@ -227,7 +227,7 @@ async fn a_restarted_follower_releases_only_what_is_new() {
     open(&scene, &WINS[3..]).await;
     let progress = Run::new(&scene).after(Duration::ZERO).await;
     assert_eq!(progress.confirmed, worth(&scene, &WINS));
-    assert_eq!(progress.released.fen.get(), worth(&scene, &WINS[3..]).fen);
+    assert_eq!(progress.released.fen, worth(&scene, &WINS[3..]).fen);
     assert_released(&scene, &WINS, "after a restart").await;
 }
 
@@ -258,7 +258,7 @@ async fn after_a_fault_at_any_call_every_packet_is_released_once() {
         let first = run.catch_up().await;
         assert!(matches!(first, Ok(_) | Err(FollowError::Kv(_))), "{when}: {first:?}");
         match run.catch_up().await {
-            Ok(progress) => assert_eq!(progress.released.fen.get(), worth(&scene, wins).fen, "{when}"),
+            Ok(progress) => assert_eq!(progress.released.fen, worth(&scene, wins).fen, "{when}"),
             Err(_) => {
                 assert!(when.starts_with("Crash"), "{when}");
                 Run::new(&scene).after(Duration::ZERO).await;

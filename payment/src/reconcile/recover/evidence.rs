@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kvsvr::api::Kv;
 use ticket::id::{FileNo, SlotNo};
 use ticket::journal::{ChunkName, held_chunks, read_chunk};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
 use ticket::user::Login;
 use world::UnixMs;
@@ -21,7 +21,7 @@ use crate::payout::log::{Addition, Entry, PayoutLog};
 use crate::payout::purse::{Credit, NoteKind, Purse};
 use crate::payout::store::{self, Purses};
 use crate::reconcile::journals::trusted_issuers;
-use crate::reconcile::{Sources, Stage, Tally};
+use crate::reconcile::{Sources, Stage};
 use crate::row::{Row, RowState};
 
 const ROWS_PER_CALL: usize = 1_000;
@@ -113,15 +113,15 @@ impl<'a> Evidence<'a> {
             match self.log.read(&name)? {
                 Entry::Release { before, ceiling, additions } => {
                     // Whatever the books held then was released at a lower total, and so precedes this file.
-                    gap_max = gap_max.max(before.get().saturating_sub(survey.logged.fen));
+                    gap_max = gap_max.max(before.get().saturating_sub(survey.logged.fen.get()));
                     survey.ceiling = survey.ceiling.max(ceiling);
                     for row in additions.iter().flat_map(|it| &it.rows).filter(|row| logged.insert(row)) {
-                        survey.logged.add(row.amount.get());
+                        survey.logged.accumulate(Tally::one(row.amount));
                         survey.newest_ms = survey.newest_ms.max(Some(row.opened_ms));
                     }
                     let rows = self.missing_rows(&name, additions).await?;
                     for row in rows.iter().filter(|row| missing.insert(row)) {
-                        survey.missing.add(row.amount.get());
+                        survey.missing.accumulate(Tally::one(row.amount));
                         survey.slots.insert(row.slot);
                     }
                 }
@@ -133,8 +133,8 @@ impl<'a> Evidence<'a> {
                 Entry::Reviews(..) => {}
             }
         }
-        let released = in_books.get().saturating_add(survey.missing.fen);
-        survey.unlogged = Fen::new(released.saturating_sub(survey.logged.fen).max(gap_max));
+        let released = in_books.get().saturating_add(survey.missing.fen.get());
+        survey.unlogged = Fen::new(released.saturating_sub(survey.logged.fen.get()).max(gap_max));
         let mut purses = Purses::new(self.kv(), self.records.manifest().build);
         while let Some(page) = purses.next_page().await? {
             survey.lacks_export |= last_export(&page) > survey.exported_ms;

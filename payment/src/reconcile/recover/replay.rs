@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use ticket::id::{BuildId, SlotNo, UserId};
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::user::{Login, NameKey};
 use world::mutant::{Mutant, armed};
 
@@ -20,7 +20,7 @@ use crate::payout::command::PurseCommand;
 use crate::payout::log::Entry;
 use crate::payout::purse::Purse;
 use crate::payout::purse::write_off::WriteOff;
-use crate::payout::releaser::{Released, Releaser};
+use crate::payout::releaser::Releaser;
 use crate::payout::store::{self, Purses};
 use crate::reconcile::Stage;
 use crate::reconcile::statement::StatedPayments;
@@ -47,7 +47,7 @@ pub struct ReplayParts<'a> {
 /// The result of one replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    pub released: Released,
+    pub released: Tally,
     /// Users whose orders exceed every packet that is known of them, with the difference. Nothing of it is booked.
     pub unexplained: BTreeMap<Login, Fen>,
     /// True if the back end has to be asked again about some users.
@@ -123,8 +123,8 @@ impl<'r, 'a> Replay<'r, 'a> {
         for obstacle in &prepared.obstacles {
             tracing::error!("cannot release a user's packets again: {obstacle}");
         }
-        self.recovered.released.merge(prepared.commit(kv).await?);
-        self.evidence.sources.progress.tell(Stage::Releasing, self.recovered.released.packets, None);
+        self.recovered.released.accumulate(prepared.commit(kv).await?);
+        self.evidence.sources.progress.tell(Stage::Releasing, self.recovered.released.count, None);
         Ok(())
     }
 

@@ -289,7 +289,7 @@ async fn a_released_packet_under_a_revoked_key_waits_instead_of_being_rejected()
     fixture.new.set_keys(&KeyList::none()).await;
     assert!(matches!(fixture.catch_up().await, Err(RecoverError::Revoked(_))));
     fixture.new.set_keys(&fixture.new.keys()).await;
-    assert_eq!(fixture.catch_up().await.expect("caught up").released.packets, 1);
+    assert_eq!(fixture.catch_up().await.expect("caught up").released.count, 1);
 }
 
 #[tokio::test(start_paused = true)]

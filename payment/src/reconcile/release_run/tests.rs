@@ -75,7 +75,7 @@ async fn delete(scene: &Scene, key: Vec<u8>) {
 async fn each_user_is_released_what_was_credited_and_a_repeat_adds_nothing() {
     let scene = credited().await;
     let fen = Fen::new(scene.report().await.totals.credited_fen);
-    let released = Released { packets: 5, fen };
+    let released = Tally { count: 5, fen };
     assert_eq!(release_all(&scene).await, ReleaseOutcome { released, ..ReleaseOutcome::default() });
     assert_eq!(release_all(&scene).await, ReleaseOutcome::default());
     assert_eq!(purses(&scene).await, won(&scene, &OPENS));
@@ -97,7 +97,7 @@ async fn a_large_packet_that_a_settler_credited_to_a_thief_is_never_released() {
     // Not even a report that lists it helps the thief.
     let report = Report { unconfirmed: [scene.test.packets[0].packet].into(), ..scene.report().await };
     let outcome = release_by(&scene, &scene.sources(Injector::default()), &report).await.expect("compared");
-    assert_eq!(outcome.left, Tally { count: 1, fen: 1_000 });
+    assert_eq!(outcome.left, Tally { count: 1, fen: Fen::new(1_000) });
     assert_eq!(purses(&scene).await, BTreeMap::new());
 }
 
@@ -108,7 +108,7 @@ async fn a_packet_in_no_journal_is_released_only_by_a_report_that_lists_it() {
     scene.enqueue(&scene.test.openings(&[(1, 0)])).await;
     scene.drain().await;
     let outcome = release_by(&scene, &scene.sources(Injector::default()), &earlier).await.expect("compared");
-    assert_eq!((outcome.released.packets, outcome.left.count), (0, 1));
+    assert_eq!((outcome.released.count, outcome.left.count), (0, 1));
     release_all(&scene).await;
     assert_eq!(purses(&scene).await, won(&scene, &[(1, 0)]));
 }
@@ -153,8 +153,8 @@ async fn a_user_beyond_a_limit_is_named_and_holds_up_nobody() {
     scene.drain().await;
     let outcome = release_all(&scene).await;
     let obstacle = Obstacle::OverLimit { user: UserId(1).into(), of: "event", most: 2, opened: 3 };
-    let released = Released { packets: 1, fen: Fen::new(1_015) };
-    let left = Tally { count: 1, fen: 1_010 };
+    let released = Tally { count: 1, fen: Fen::new(1_015) };
+    let left = Tally { count: 1, fen: Fen::new(1_010) };
     let obstacles = vec![obstacle];
     assert_eq!(outcome, ReleaseOutcome { released, left, is_at_ceiling: false, blocked_users: 1, obstacles });
 }
@@ -168,8 +168,8 @@ async fn a_release_takes_the_whole_users_who_fit_below_the_ceiling_and_counts_th
     let releaser = releaser(&scene, Fen::new(ceiling));
     let outcome = release(&scene.sources(Injector::default()), &report, &releaser).await.expect("released");
     assert!(outcome.is_at_ceiling);
-    assert_eq!(outcome.released, Released { packets: 3, fen: Fen::new(ceiling) });
-    assert_eq!(outcome.left, Tally { count: 2, fen: report.totals.credited_fen - ceiling });
+    assert_eq!(outcome.released, Tally { count: 3, fen: Fen::new(ceiling) });
+    assert_eq!(outcome.left, Tally { count: 2, fen: Fen::new(report.totals.credited_fen - ceiling) });
     assert_eq!(purses(&scene).await, fitting);
 }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use ticket::id::{PacketId, UserId};
+use ticket::money::Tally;
 
-use crate::reconcile::plan::Tally;
 use crate::row::Row;
 
 const LISTED_MAX: usize = 10_000;
@@ -36,8 +36,8 @@ impl Explained {
 
     pub(crate) fn add(&mut self, process: String, row: &Row) {
         let fen = row.amount.get();
-        self.total.add(fen);
-        self.processes.entry(process).or_default().add(fen);
+        self.total.accumulate(Tally::one(row.amount));
+        self.processes.entry(process).or_default().accumulate(Tally::one(row.amount));
         let position = self.packets.partition_point(|listed| listed.packet < row.packet);
         self.packets.insert(position, ExplainedPacket { packet: row.packet, user: row.user, fen });
         self.packets.truncate(LISTED_MAX);

@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 use ticket::id::PacketId;
+use ticket::money::Tally;
 use ticket::user::Login;
 use world::UnixMs;
 
 use super::kind::FindingKind;
 use crate::payout::id::OrderId;
 use crate::payout::sums::Sums;
-use crate::reconcile::plan::Tally;
 
 /// A difference between rows, purses and statement, with all that it concerns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use kvsvr::api::{Kv, KvError};
+use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
 use ticket::user::Login;
 use world::UnixMs;
@@ -20,7 +21,6 @@ use crate::payout::purse::{Credit, OrderState, Purse};
 use crate::payout::settings::Backend;
 use crate::payout::store::{self, StoreError};
 use crate::payout::sums::Sums;
-use crate::reconcile::plan::Tally;
 use crate::reconcile::report::{Discrepancy, Finding, PayoutFinding, Report, RowFault};
 use crate::row::{Row, RowState};
 
@@ -144,7 +144,7 @@ impl Comparison<'_> {
             for ((login, credit), row) in some.iter().zip(rows) {
                 let fen = credit.amount.get();
                 match row_fault(login, credit, row) {
-                    None => self.released.add(fen),
+                    None => self.released.accumulate(Tally::one(credit.amount)),
                     Some(row) => {
                         let what = Discrepancy::ReleasedBeyondCredit { packet: credit.packet, fen, row };
                         self.differs(what, Some(**login));
@@ -197,11 +197,11 @@ impl Comparison<'_> {
             let payee = payee.as_deref().filter(|payee| !is_payee(payee, &login))?;
             Some(finding(Discrepancy::OtherPayee { payee: payee.to_owned() }, vec![place.to_string()]))
         });
-        let fen = order.map_or(0, |order| order.amount.get());
+        let paid = Tally::one(order.map_or(Fen::ZERO, |order| order.amount));
         match self.judge.judge(order, purse.lapsed, &net) {
-            Judgement::Confirmed if stranger.is_none() => figures.confirmed.add(fen),
+            Judgement::Confirmed if stranger.is_none() => figures.confirmed.accumulate(paid),
             Judgement::Confirmed | Judgement::Unpaid => {}
-            Judgement::OutsidePeriod => figures.outside_period.add(fen),
+            Judgement::OutsidePeriod => figures.outside_period.accumulate(paid),
             Judgement::Differs(what) => self.find_payout(finding(what, net.lines)),
         }
         stranger.into_iter().for_each(|finding| self.find_payout(finding));
@@ -257,7 +257,7 @@ impl Comparison<'_> {
         // During an event, packets are credited and released after the report has counted the credits.
         figures.unreleased = Tally {
             count: report.totals.credited.saturating_sub(released.count),
-            fen: report.totals.credited_fen.saturating_sub(released.fen),
+            fen: Fen::new(report.totals.credited_fen.saturating_sub(released.fen.get())),
         };
         report.payouts = Some(figures);
         report.verdict = report.judge();

@@ -128,7 +128,7 @@ async fn a_true_statement_confirms_every_payment() {
     let compared =
         Compared::with(&paid().await, with([Line { payee: Some("2".to_owned()), ..line(2, 3) }])).await;
     assert_eq!(compared.report.verdict, Verdict::Clean, "{:?}", compared.report);
-    assert_eq!((compared.figures().confirmed.count, compared.figures().confirmed.fen), (3, 1_009));
+    assert_eq!((compared.figures().confirmed.count, compared.figures().confirmed.fen.get()), (3, 1_009));
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn a_missing_line_is_paid_only_here() {
 async fn a_payment_on_a_day_without_a_statement_is_only_counted() {
     let days = [1, 2].map(|days| (Source::Account, vec![on_day(days, under("rent"))]));
     let compared = Compared::with_files(&paid().await, days.to_vec()).await;
-    assert_eq!((compared.kinds().len(), compared.figures().outside_period.fen), (0, 1_009));
+    assert_eq!((compared.kinds().len(), compared.figures().outside_period.fen.get()), (0, 1_009));
 }
 
 #[tokio::test]
@@ -314,7 +314,7 @@ async fn credits_that_are_not_released_are_a_figure() {
     released.scene.enqueue(&released.scene.test.openings(&[(4, 5)])).await;
     released.scene.drain().await;
     let compared = Compared::with(&released, vec![]).await;
-    assert_eq!((compared.kinds().len(), compared.figures().unreleased.fen), (0, 1_005));
+    assert_eq!((compared.kinds().len(), compared.figures().unreleased.fen.get()), (0, 1_005));
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ async fn what_a_node_claimed_and_gave_to_nobody_is_counted_to_the_fen() {
     // The node has claimed all 32 packets.
     let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
     let report = scene.clean_report("the node was killed").await;
-    assert_eq!(report.skipped, Tally { count: 30, fen: report.totals.unissued_fen });
+    assert_eq!(report.skipped, Tally { count: 30, fen: Fen::new(report.totals.unissued_fen) });
     scene.journal(("a1", 1), &[(1, 1), (2, 6), (3, 9)]).await;
     assert_eq!(scene.clean_report("one was issued and not opened").await.skipped.count, 29);
 }

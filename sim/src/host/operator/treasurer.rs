@@ -165,7 +165,7 @@ impl<'a> Treasurer<'a> {
                 ..FollowOptions::default()
             };
             let mut record =
-                |progress: &Progress| shared.grew_to("follower-released-most", progress.released.packets);
+                |progress: &Progress| shared.grew_to("follower-released-most", progress.released.count);
             self.treasury.follow(&self.tools.connected, &options, &mut record).await
         };
         let followed = match tokio::time::timeout(life, follow).await {

@@ -108,7 +108,7 @@ impl Operator {
             self.command(async |connected| treasury.release(connected, &report, &options).await).await?;
         self.watch_payments(number).await?;
         let released = outcome.released;
-        Ok((released.packets > 0).then(|| format!("{} yuan of event {number}", released.fen)))
+        Ok((released.count > 0).then(|| format!("{} yuan of event {number}", released.fen)))
     }
 
     pub(super) async fn release_short(&mut self, number: usize) -> Done {

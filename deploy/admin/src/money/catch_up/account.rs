@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use kvsvr::api::Kv;
 use payment::payout::purse::{OrderState, Purse};
-use payment::payout::release::Released;
 use payment::payout::store::{self, Purses};
 use payment::payout::sums::Sums;
 use payment::reconcile::recover::{Evidence, RecoverError, Recovered, Win, WinState};
@@ -17,7 +16,7 @@ use serde::Serialize;
 use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::edition::AmendmentId;
 use ticket::id::{BuildId, PacketId, SlotNo, UserId};
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, PacketTally, Tally};
 use ticket::user::Login;
 use world::UnixMs;
 
@@ -68,7 +67,8 @@ pub struct Account {
     pub ended_slots: Vec<String>,
     pub holds: Replayed,
     /// The packets that this run has released again.
-    pub released: Released,
+    #[serde(with = "PacketTally")]
+    pub released: Tally,
     #[serde(rename = "paid_fen")]
     pub paid: Fen,
     #[serde(rename = "lapsed_fen")]
@@ -101,9 +101,9 @@ impl Account {
 
     /// Describes what this run has booked, for a person and for the journal.
     pub fn changes(&self) -> Vec<String> {
-        let noun = if self.released.packets == 1 { "packet" } else { "packets" };
+        let noun = if self.released.count == 1 { "packet" } else { "packets" };
         vec![
-            format!("released again: {} {noun} of {} yuan", self.released.packets, self.released.fen),
+            format!("released again: {} {noun} of {} yuan", self.released.count, self.released.fen),
             format!("booked as paid: {} yuan", self.paid),
             format!("booked as lapsed: {} yuan", self.lapsed),
         ]

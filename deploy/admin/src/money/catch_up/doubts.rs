@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use payment::payout::mandate::Terms;
 use payment::payout::settings::{Backend, DAY};
-use payment::reconcile::Tally;
 use payment::reconcile::recover::{Evidence, LogSurvey, Win, WinState};
 use payment::reconcile::statement::StatedPayments;
 use payment::restored::Restored;
 use ticket::id::SlotNo;
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, Tally};
 use ticket::user::Login;
 
 use crate::error::{ErrorKind, OpError, Result};
@@ -47,7 +46,7 @@ impl Survey {
     }
 
     fn add(&mut self, win: &Win) {
-        self.won.add(win.row.amount.get());
+        self.won.accumulate(Tally::one(win.row.amount));
         self.slots.insert(win.row.slot);
         if win.state == WinState::Unbooked {
             self.has_unbooked = true;
@@ -57,7 +56,7 @@ impl Survey {
 
     /// Returns the most that catching up can lead to be released.
     pub fn ceiling(&self) -> Fen {
-        self.log.ceiling.max(Fen::new(self.won.fen.max(self.log.logged.fen)))
+        self.log.ceiling.max(self.won.fen.max(self.log.logged.fen))
     }
 
     /// Returns true if the lost cluster has handed out or refunded packets of a slot.
@@ -113,7 +112,7 @@ impl Survey {
         let mut deed = match self.log.newest_ms {
             Some(newest) => format!(
                 "book what the back end has paid, and a payout log of {} yuan whose last packet was opened at {}",
-                Fen::new(self.log.logged.fen),
+                self.log.logged.fen,
                 rfc3339(newest)
             ),
             None => "book what the back end has paid, without a payout log".to_owned(),

@@ -107,7 +107,7 @@ pub(crate) fn progress_line(progress: &Progress) -> String {
     ];
     let others = others.into_iter().filter(|(count, _)| *count > 0);
     let others: String = others.map(|(count, what)| format!("; {} {what}", grouped(count))).collect();
-    format!("{} released{others}", packets(confirmed.count, confirmed.fen))
+    format!("{} released{others}", packets(confirmed.count, confirmed.fen.get()))
 }
 
 fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
@@ -115,7 +115,7 @@ fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
     let mut lines = vec![format!(
         "this run credited {} pending packets, and released {}",
         grouped(credited.count),
-        packets(released.packets, released.fen.get())
+        packets(released.count, released.fen.get())
     )];
     match ending {
         Some(Ending::EventOver) => {
@@ -130,25 +130,25 @@ fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
     if without_journal.count > 0 {
         lines.push(format!(
             "{} are released without a journal; `hongbao reconcile run` lists those of killed nodes",
-            packets(without_journal.count, without_journal.fen)
+            packets(without_journal.count, without_journal.fen.get())
         ));
     }
     if unjournalled.count > 0 {
         lines.push(format!(
             "{} wait, because no journal has them; after the event, `hongbao reconcile run --release` \
              releases those that a killed node explains, and reports the others",
-            packets(unjournalled.count, unjournalled.fen)
+            packets(unjournalled.count, unjournalled.fen.get())
         ));
     }
     if progress.delayed.count > 0 {
-        let delayed = packets(progress.delayed.count, progress.delayed.fen);
+        let delayed = packets(progress.delayed.count, progress.delayed.fen.get());
         lines.push(format!(
             "{delayed} wait for the delay; `hongbao reconcile run --release --delay 0` releases them at once"
         ));
     }
     if left.count > 0 {
         let why = "their key is revoked or they are findings; `hongbao reconcile run --release` decides them";
-        lines.push(format!("{} are left, because {why}", packets(left.count, left.fen)));
+        lines.push(format!("{} are left, because {why}", packets(left.count, left.fen.get())));
     }
     if ignored_chunks > 0 {
         lines.push(format!(
@@ -173,13 +173,13 @@ fn finding_json(followed: &Followed) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    use payment::reconcile::Tally;
+    use ticket::money::{Fen, Tally};
 
     use super::*;
 
     fn waiting() -> Progress {
-        let confirmed = Tally { count: 1_200, fen: 345_678 };
-        Progress { confirmed, unjournalled: Tally { count: 3, fen: 150 }, ..Progress::default() }
+        let confirmed = Tally { count: 1_200, fen: Fen::new(345_678) };
+        Progress { confirmed, unjournalled: Tally { count: 3, fen: Fen::new(150) }, ..Progress::default() }
     }
 
     #[test]

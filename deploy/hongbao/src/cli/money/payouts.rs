@@ -30,7 +30,10 @@ impl Payouts {
         }
         if let Some(terms) = &self.terms {
             output["terms"] = terms_json(terms);
-            output["released_now"] = json!(self.outcome.as_ref().map(|outcome| outcome.released));
+            output["released_now"] =
+                json!(self.outcome.as_ref().map(
+                    |outcome| json!({ "packets": outcome.released.count, "fen": outcome.released.fen })
+                ));
             output["held_back"] = json!(self.outcome.as_ref().map(|outcome| outcome.left));
         }
     }
@@ -43,7 +46,7 @@ impl Payouts {
         let mut lines = Vec::new();
         match (&self.outcome, &self.terms) {
             (Some(ReleaseOutcome { released, left, is_at_ceiling, .. }), Some(terms)) => {
-                let released = packets(released.packets, released.fen.get());
+                let released = packets(released.count, released.fen.get());
                 lines.push(format!("{released} released for payment ({})", terms_text(terms, zone)));
                 if left.count > 0 {
                     let why = if *is_at_ceiling {
@@ -51,8 +54,10 @@ impl Payouts {
                     } else {
                         "the report does not confirm them, or their users' purses are blocked"
                     };
-                    lines
-                        .push(format!("{} are credited but held back: {why}", packets(left.count, left.fen)));
+                    lines.push(format!(
+                        "{} are credited but held back: {why}",
+                        packets(left.count, left.fen.get())
+                    ));
                 }
             }
             (None, Some(terms)) if self.is_dry_run => {

@@ -13,8 +13,8 @@ use finance::profile::Profile;
 use finance::statement::{Comparison, StatedPeriod, add_file};
 use payment::reconcile::report::{PayoutFigures, StatementFile};
 use payment::reconcile::statement::{Books, Statement};
-use payment::reconcile::{FindingKind, Report, Tally};
-use ticket::money::yuan;
+use payment::reconcile::{FindingKind, Report};
+use ticket::money::{Tally, yuan};
 use world::UnixMs;
 use world::text::{grouped, printable};
 
@@ -110,7 +110,7 @@ async fn pause(connected: Option<&Connected>, build: &BuildDir, reason: String) 
 pub(super) fn show(report: &Report) -> String {
     let Some(figures) = &report.payouts else { return String::new() };
     let PayoutFigures { repeated_lines, other_builds_lines, unrelated_lines, .. } = *figures;
-    let tally = |Tally { count, fen }: Tally| format!("{}, worth {} yuan", grouped(count), yuan(fen));
+    let tally = |Tally { count, fen }: Tally| format!("{}, worth {} yuan", grouped(count), yuan(fen.get()));
     let mut lines: Vec<String> = figures.files.iter().map(show_file).collect();
     lines.push(format!("payments that the statement confirms: {}", tally(figures.confirmed)));
     let tallies = [

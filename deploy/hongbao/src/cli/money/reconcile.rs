@@ -304,7 +304,8 @@ pub(crate) fn show(
         [batch, sponsor.to_owned(), budget, credited, pending, refunded, unissued]
     };
     let batches = report.batches.iter().map(|it| {
-        let fen = [it.budget_fen, it.credited.fen, it.pending.fen, it.refunded_fen, it.unissued_fen];
+        let fen =
+            [it.budget_fen, it.credited.fen.get(), it.pending.fen.get(), it.refunded_fen, it.unissued_fen];
         line(ticket::code::label(it.batch_code.as_deref(), it.batch), &it.sponsor, fen)
     });
     let totals = &report.totals;
@@ -334,12 +335,12 @@ pub(crate) fn show(
         }
     }
     for (process, lost) in &report.explained.processes {
-        let lost = packets(lost.count, lost.fen);
+        let lost = packets(lost.count, lost.fen.get());
         text.push_str(&format!("\nexplained: {process} ended before it could journal {lost}"));
     }
     if report.skipped.count > 0 {
         let count = grouped(report.skipped.count);
-        let fen = yuan(report.skipped.fen);
+        let fen = yuan(report.skipped.fen.get());
         let what = "packets that nodes have claimed but not issued";
         text.push_str(&format!("\n{what}: {count}, worth {fen} yuan"));
     }
@@ -354,19 +355,19 @@ fn describe_gap(gap: &Gap) -> String {
         Gap::MissingJournals(processes) => {
             format!("parts of the journals of {} are missing", processes.join(", "))
         }
-        Gap::Unjournalled(lost) => format!("{} are in no journal", packets(lost.count, lost.fen)),
+        Gap::Unjournalled(lost) => format!("{} are in no journal", packets(lost.count, lost.fen.get())),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use payment::reconcile::Tally;
+    use ticket::money::Tally;
 
     use super::*;
 
     #[test]
     fn a_report_states_its_gap_without_asking_to_accept_it() {
-        let gap = Gap::Unjournalled(Tally { count: 2, fen: 156 });
+        let gap = Gap::Unjournalled(Tally { count: 2, fen: Fen::new(156) });
         assert_eq!(describe_gap(&gap), "2 packets of 1.56 yuan are in no journal");
     }
 }

@@ -27,7 +27,7 @@ async fn check_switch(is_journal_first: bool) {
     scene.test.publish(&scene.test.manifest);
     run.follower.adopt(scene.test.dir.path()).expect("a build");
     scene.journal(("a1", 2), &new).await;
-    assert_eq!(run.after(Duration::ZERO).await.released.packets, 2);
+    assert_eq!(run.after(Duration::ZERO).await.released.count, 2);
     assert_released(&scene, &[(1, 1), new[0]], "with the new edition").await;
 }
 

@@ -94,7 +94,7 @@ async fn a_journal_that_arrives_after_all_releases_nothing_twice() {
 async fn a_journal_that_arrives_after_all_exposes_a_thief_who_was_paid() {
     let scene = unjournalled(&[(66, 1)]).await;
     let mut run = Run::new(&scene);
-    assert_eq!(run.after_the_kill().await.released.packets, 1);
+    assert_eq!(run.after_the_kill().await.released.count, 1);
     scene.journal(("a1", 1), &[(1, 1)]).await;
     let stopped = run.catch_up().await;
     assert!(matches!(stopped, Err(FollowError::Found(_))), "{stopped:?}");
