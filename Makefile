@@ -56,7 +56,10 @@ package: setup-sim
 	@$(FROM_SOURCE) cargo build --locked --release -p sim
 	@deploy/debian/build.sh $(TARGET)/release/hongbao hongbao.deb
 
-demo: build
+# Not a prerequisite: `make -j` would print the forecast after the build has begun.
+demo:
+	@deploy/setup/forecast.sh
+	@$(MAKE) --no-print-directory build
 	@$(HONGBAO) demo $(DEMO_FLAGS)
 
 drill: setup-sim build

@@ -3,8 +3,9 @@
 #
 #   rocksdb.sh           links .cache/rocksdb to conda-forge's build if a conda client can fetch it, else to our own
 #   rocksdb.sh source    prints the directory of our own build, for programs that leave this machine or are measured
+#   rocksdb.sh plan      prints what the first form would try: `reuse`, `fetch` or `compile`
 #
-# Set HONGBAO_ROCKSDB_DIR to use a librocksdb.a of your own in both cases.
+# Set HONGBAO_ROCKSDB_DIR to use a librocksdb.a of your own instead.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 CONDA_CLIENTS=(micromamba mamba conda)
@@ -103,6 +104,16 @@ any_library() {
   fi
 }
 
+plan() {
+  if [ -n "${HONGBAO_ROCKSDB_DIR:-}" ] || [ -e "$checked" ] || [ -f "$compiled/librocksdb.a" ]; then
+    echo reuse
+  elif conda_client >/dev/null; then
+    echo fetch
+  else
+    echo compile
+  fi
+}
+
 mkdir -p "$cache"
 case ${1:-} in
   "")
@@ -111,5 +122,6 @@ case ${1:-} in
     ln -sfn "$library" .cache/rocksdb
     ;;
   source) static_library ;;
-  *) fail "usage: rocksdb.sh [source]" ;;
+  plan) plan ;;
+  *) fail "usage: rocksdb.sh [source|plan]" ;;
 esac
