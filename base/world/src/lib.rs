@@ -23,6 +23,7 @@ pub mod mutant;
 pub mod mux;
 #[cfg(feature = "net")]
 pub mod net;
+pub mod poll;
 #[cfg(feature = "net")]
 pub mod rhythm;
 pub mod rights;
