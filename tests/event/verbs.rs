@@ -118,6 +118,39 @@ fn dry_runs_refusals_and_repeats_change_nothing() {
 }
 
 #[test]
+fn a_script_gets_from_the_launch_to_the_deletion_by_fields_alone() {
+    let desk = Desk::at(DevCluster::up_without_payouts());
+    let follow = |next: &serde_json::Value, consent: &str| {
+        assert_eq!(next["missing"], serde_json::json!([]), "{next}");
+        let words = next["argv"].as_array().expect("words").iter().skip(1).filter_map(|word| word.as_str());
+        let mut command = Command::new(program());
+        command.args(words).args(consent.split(' ')).args(["-o", "json"]);
+        run(command.current_dir(desk.folder.path())).expect(0).json()
+    };
+    let launched = desk.types(&format!("{LAUNCH} -o json")).expect(0).json();
+    assert_eq!(launched["next"]["command"], "event finish");
+    let won = desk.win(1);
+
+    let refused = desk.types("refund run --build build --yes -o json").expect(7);
+    assert_eq!(refused.out, "");
+    let last_line = refused.err.lines().last().expect("an error");
+    let error = serde_json::from_str::<serde_json::Value>(last_line).expect("JSON")["error"].take();
+    assert_eq!(error["code"], "guard");
+    assert_eq!(error["reason"], "event_running");
+    assert_eq!(error["fields"]["build"], launched["next"]["build"]);
+    assert_eq!(error["next"], launched["next"]);
+
+    let finished = follow(&error["next"], "--yes --grace 0");
+    assert_eq!(finished["totals"]["credited_fen"], won);
+    let shown = desk.types("event show -o json").expect(0).json();
+    assert_eq!(shown["next"], finished["next"]);
+    follow(&shown["next"], "--yes --accept unreleased --reason paid-by-hand");
+    let shown = desk.types("event show gala -o json").expect(0).json();
+    assert_eq!(shown["state"], "deleted");
+    assert!(shown["next"].is_null(), "{shown}");
+}
+
+#[test]
 #[ignore = "long: restarts a cluster, and runs the finish five times"]
 fn a_finish_that_waits_for_a_day_or_a_bank_says_so_and_goes_on_when_repeated() {
     let mut cluster = DevCluster::up_without_payouts();

@@ -38,12 +38,21 @@ pub(crate) struct Obstacles {
 struct Obstacle {
     /// True if an operator must act; otherwise the obstacle clears by itself.
     stuck: bool,
+    /// True if the group exists, and this disk is not among its members.
+    is_unadmitted: bool,
     text: String,
 }
 
 impl Obstacles {
     pub(crate) fn list(&self) -> Vec<String> {
         self.known.lock().iter().map(|(group, obstacle)| format!("{group}: {}", obstacle.text)).collect()
+    }
+
+    /// Describes the first group that has not admitted this disk.
+    pub(crate) fn unadmitted(&self) -> Option<String> {
+        let known = self.known.lock();
+        let (group, obstacle) = known.iter().find(|(_, obstacle)| obstacle.is_unadmitted)?;
+        Some(format!("{group}: {}", obstacle.text))
     }
 
     pub(crate) fn forget(&self, group: GroupId) {
@@ -55,7 +64,7 @@ impl Obstacles {
         if known.get(&group) == obstacle.as_ref() {
             return;
         }
-        if let Some(Obstacle { stuck: true, text }) = &obstacle {
+        if let Some(Obstacle { stuck: true, text, .. }) = &obstacle {
             tracing::error!(%group, "{text}");
         }
         match obstacle {
@@ -147,11 +156,12 @@ fn judge(
 ) -> Result<BTreeMap<u64, Peer>, Obstacle> {
     let peers = || answers.values().flatten();
     if let Some(peer) = peers().find(|peer| peer.formed && !peer.lists_asker) {
-        return Err(stuck(format!(
+        let obstacle = stuck(format!(
             "this disk ({own}) is not a member of the group, according to {}. If it replaces a lost disk, \
              run `hongbao kv member replace {} --reason 'new disk'`. If it is an old disk that was replaced, remove it",
             peer.member, own.node
-        )));
+        ));
+        return Err(Obstacle { is_unadmitted: true, ..obstacle });
     }
     if peers().any(|peer| peer.formed) {
         return waiting("this node is a member of the group and is waiting for its leader");
@@ -194,11 +204,11 @@ fn judge(
 }
 
 fn stuck(text: String) -> Obstacle {
-    Obstacle { stuck: true, text }
+    Obstacle { stuck: true, is_unadmitted: false, text }
 }
 
 fn waiting<T>(text: &str) -> Result<T, Obstacle> {
-    Err(Obstacle { stuck: false, text: text.to_owned() })
+    Err(Obstacle { stuck: false, is_unadmitted: false, text: text.to_owned() })
 }
 
 #[cfg(test)]

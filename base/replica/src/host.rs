@@ -294,6 +294,11 @@ impl Host {
         problems
     }
 
+    /// Returns the one of the [problems](Host::problems) that only the replacement of a member ends.
+    pub fn unadmitted(&self) -> Option<String> {
+        self.obstacles.unadmitted()
+    }
+
     /// Takes the next step in replacing a node's other disks with `new`, at `address`, in every group that
     /// this host leads. Call it on every host until every group returns [`Step::Done`]. With `look`, it
     /// changes nothing. A group in which the node has no vote is refused with `NotVoter`.

@@ -1,4 +1,4 @@
-//! Decides when a batch leaves, for every stage on the path of an open (docs/design/pacing.md).
+//! Decides when a batch leaves, for every stage on the path of an open (docs/design/batching.md).
 //!
 //! A call, a log entry and a sync cost about the same whatever they hold, so callers wait for the next tick and
 //! share them. A batch leaves sooner where waiting would gain nothing: if the path is idle, or if all callers are

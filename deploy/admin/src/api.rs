@@ -24,6 +24,9 @@ use ticket::sessions::{SessionKey, SessionRecord};
 use world::net::PublicCertificate;
 use world::{NodeId, UnixMs, ZoneId};
 
+use crate::error::WaitReason;
+use crate::older;
+
 pub use self::resources::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
 pub use self::zones::{
     DrainReport, DrainRequest, Duty, GroupMove, Judgement, ZoneHealth, ZoneOutcome, ZoneReport, ZoneRequest,
@@ -49,16 +52,20 @@ pub struct GroupReport {
     pub is_moving: bool,
 }
 
-/// The `waiting_for` of a node that cannot write its journal of issue. Commands compare this text.
-pub const DISK_SPACE: &str =
-    "free space: its disk is full. Free some before you restart it, or its journal of issue loses entries";
-/// The `waiting_for` of a node that was down when the event's files were pushed. Commands compare this text.
-pub const EVENT_FILES: &str = "the event's files: repeat `hongbao deploy push`";
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Health {
     pub serving: bool,
     pub waiting_for: Option<String>,
+    /// Absent from nodes of version 0.3.0 and earlier; read it with [`Health::wait_reason`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_reason: Option<WaitReason>,
+}
+
+impl Health {
+    /// Returns what the node waits for; `None` if it serves.
+    pub fn wait_reason(&self) -> Option<WaitReason> {
+        self.waiting_reason.or_else(|| self.waiting_for.as_deref().map(older::wait_reason))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,6 +76,9 @@ pub struct NodeReport {
     /// True if the node can seal tickets, and each group has a reachable leader that counts its disk's vote.
     pub serving: bool,
     pub waiting_for: Option<String>,
+    /// Absent from nodes of version 0.3.0 and earlier; read it with [`NodeReport::wait_reason`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_reason: Option<WaitReason>,
     /// True while the node hands over its leaderships and settles nothing.
     #[serde(default)]
     pub drained: bool,
@@ -125,6 +135,13 @@ pub struct NodeReport {
     pub program: Option<crate::api::program::Program>,
     /// Absent from nodes that are older than the console.
     pub activity: Option<crate::api::activity::Activity>,
+}
+
+impl NodeReport {
+    /// Returns what the node waits for; `None` if it serves.
+    pub fn wait_reason(&self) -> Option<WaitReason> {
+        self.waiting_reason.or_else(|| self.waiting_for.as_deref().map(older::wait_reason))
+    }
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -28,9 +28,10 @@ use world::net::Net;
 use world::rng;
 use world::subject::NodeRole;
 
+use crate::advice::Command;
 use crate::api::{EventReport, NodeReport};
 use crate::config::{Cluster, Node};
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::http::{HttpClient, admin_bytes, admin_call, admin_download, client_of, json_body};
 
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(15);
@@ -156,7 +157,7 @@ impl Connected {
                 kind = ErrorKind::Unknown;
             }
             if REPEATED_FOR <= started.elapsed() {
-                return Err(OpError { kind, ..error }.if_unknown(cure));
+                return Err(error.with_kind(kind).if_unknown(cure));
             }
             tokio::time::sleep(AGAIN_AFTER).await;
         }
@@ -308,8 +309,7 @@ impl Connected {
             };
             let mut rest = nodes.into_iter();
             let mut asked = FuturesUnordered::new();
-            let mut reasons = Vec::new();
-            let mut kind = ErrorKind::Unavailable;
+            let mut failures = Vec::new();
             loop {
                 if let Some(node) = rest.next() {
                     asked.push(ask(node));
@@ -322,26 +322,32 @@ impl Connected {
                 };
                 match answer {
                     None => {}
-                    Some(Some((node, Err(error)))) if error.is_transient() => {
-                        if error.kind == ErrorKind::Unknown {
-                            kind = ErrorKind::Unknown;
-                        }
-                        reasons.push(error.of(node).message);
-                    }
+                    Some(Some((node, Err(error)))) if error.is_transient() => failures.push(error.of(node)),
                     Some(Some((node, outcome))) => {
                         self.silent.lock().remove(&node);
                         return outcome;
                     }
                     Some(None) => {
-                        let outdated = self.check_file_has(|node| node.plays(NodeRole::Control));
-                        reasons.extend(outdated.err().map(|error| error.message));
-                        let cure = "start the nodes that are down, fix the problems below, and try again";
-                        let message = format!("no node could answer: {cure}\n{}", reasons.join("\n"));
-                        return Err(OpError::new(kind, message));
+                        failures.extend(self.check_file_has(|node| node.plays(NodeRole::Control)).err());
+                        return Err(no_answer(&failures));
                     }
                 }
             }
         })
+    }
+}
+
+/// Joins the failures of all nodes. The result has the first reason that a node has stated.
+fn no_answer(failures: &[OpError]) -> OpError {
+    let is_unknown = failures.iter().any(|failure| failure.kind == ErrorKind::Unknown);
+    let kind = if is_unknown { ErrorKind::Unknown } else { ErrorKind::Unavailable };
+    let lines: Vec<&str> = failures.iter().map(|failure| failure.message.as_str()).collect();
+    let fix = "start the nodes that are down, fix the problems below, and try again";
+    let error = OpError::new(kind, format!("no node could answer: {fix}\n{}", lines.join("\n")));
+    let stated = failures.iter().filter(|failure| failure.reason().is_some());
+    match stated.min_by_key(|failure| failure.reason() == Some(&Reason::OlderNode)) {
+        Some(failure) => error.with_facts_of(failure),
+        None => error.advising(Command::Status),
     }
 }
 

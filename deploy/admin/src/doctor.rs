@@ -40,12 +40,12 @@ use crate::cluster::nodes::{NODES_PATH, NodesReport, settings};
 use crate::config::{Cluster, Node};
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::Result;
-use crate::event::names::SponsorCodes;
+use crate::event::names::{SponsorCodes, event_name};
 use crate::event::{copies, resource_copies};
 use crate::money::payout;
 use crate::money::release::coverage;
 use crate::security::{journal, keys};
-use crate::text::{local_time, shell_word};
+use crate::text::{event_title, local_time, shell_word, title_of};
 
 /// Time that a node may take to measure its disk.
 const MEASURED_WITHIN: Duration = Duration::from_secs(5);
@@ -150,15 +150,16 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
             let mut event = report.event.filter(|event| event.state != EventState::Ended);
             if let Some(migrated) = event.take_if(|event| event.is_migrated()) {
                 let what =
-                    format!("{} was migrated: reconcile and refund it before the next", migrated.event);
+                    format!("{} was migrated: reconcile and refund it before the next", title_of(&migrated));
                 checks.add("event", "", [warning(what)]);
             }
             if let Some(event) = &event {
                 let state = event.state_at(report.now_ms);
-                let what = || warning(format!("{} is {}: see `hongbao resume`", event.event, state.name()));
+                let what =
+                    || warning(format!("{} is {}: see `hongbao resume`", title_of(event), state.name()));
                 checks.add(
                     "event",
-                    &format!("{} is {}", event.event, state.name()),
+                    &format!("{} is {}", title_of(event), state.name()),
                     (state == EventState::Paused).then(what),
                 );
                 checks.add(
@@ -258,8 +259,13 @@ pub async fn restore_warnings(connected: &Connected) -> Result<Vec<String>> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let restored = payment::restored::read_all(&kv).await?;
     let fix = "run `hongbao money catch-up` with its newest build directory";
-    let behind = restored.iter().filter(|restored| restored.is_behind());
-    Ok(behind.map(|it| format!("{} was restored and has not caught up: {fix}", it.event)).collect())
+    let mut warnings = Vec::new();
+    for behind in restored.iter().filter(|restored| restored.is_behind()) {
+        let name = event_name(connected, Some(behind.build)).await.unwrap_or_default();
+        warnings
+            .push(format!("{} was restored and has not caught up: {fix}", event_title(&behind.event, &name)));
+    }
+    Ok(warnings)
 }
 
 /// Describes what is degraded, switched off or stopped, and until when. An ended event has no such warnings.

@@ -1,9 +1,12 @@
 //! The error type of cluster operations, shared by nodes, the admin API and commands.
 //!
 //! Invariants: every message says what is wrong and, if a person can fix it, how. An unknown outcome stays
-//! [`ErrorKind::Unknown`] all the way from the KV, queue or network to the exit code.
+//! [`ErrorKind::Unknown`] all the way from the KV, queue or network to the exit code. The message is for people:
+//! programs act on the kind, the [`Reason`] and the advised [`Next`] command.
 //!
 //! Not here: its form in HTTP (`http.rs`), and exit codes (crate `hongbao`).
+
+mod reason;
 
 use std::error::Error;
 use std::fmt::Display;
@@ -12,6 +15,9 @@ use access::records::RecordError;
 use kvsvr::api::KvError;
 use queue::api::QueueError;
 use world::NodeId;
+
+pub use self::reason::{Reason, WaitReason};
+use crate::advice::{Command, Next};
 
 /// Advice for when a replicated service does not answer.
 const WITHOUT_QUORUM: &str = "; two of three zones must serve: `hongbao status` names those that do not";
@@ -48,12 +54,37 @@ pub struct OpError {
     /// One sentence, or a list with one finding a line.
     pub message: String,
     /// The error from below, for callers that act on it. `message` already has its words. It stays in this
-    /// process: the admin API carries only kind and message.
+    /// process.
     #[source]
     pub cause: Option<Cause>,
+    facts: Box<Facts>,
+}
+
+/// The parts of an error that programs read. They are boxed to keep every `Result` small.
+#[derive(Debug, Default)]
+struct Facts {
+    reason: Option<Reason>,
+    next: Option<Next>,
 }
 
 impl ErrorKind {
+    /// Returns the kind's `code` in JSON.
+    pub fn code(self) -> &'static str {
+        match self {
+            ErrorKind::Other => "error",
+            ErrorKind::Invalid => "bad_request",
+            ErrorKind::NotFound => "not_found",
+            ErrorKind::Conflict => "conflict",
+            ErrorKind::Denied => "denied",
+            ErrorKind::Unavailable => "unavailable",
+            ErrorKind::Unknown => "unknown",
+            ErrorKind::Refused => "guard",
+            ErrorKind::Unverified => "unverified",
+            ErrorKind::Unhealthy => "unhealthy",
+            ErrorKind::InvariantBroken => "invariant_broken",
+        }
+    }
+
     /// Fails with this kind unless the condition `holds`.
     pub fn unless(self, holds: bool, message: impl FnOnce() -> String) -> Result<()> {
         if holds { Ok(()) } else { Err(OpError::new(self, message())) }
@@ -62,13 +93,64 @@ impl ErrorKind {
 
 impl OpError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> OpError {
-        OpError { kind, message: message.into(), cause: None }
+        OpError { kind, message: message.into(), cause: None, facts: Box::default() }
     }
 
-    /// Wraps an error whose message says everything.
+    /// Returns the `Conflict` of a command that another one has overtaken, and that is safe to repeat.
+    pub fn contended(message: impl Into<String>) -> OpError {
+        OpError::new(ErrorKind::Conflict, message).because(Reason::Contended)
+    }
+
+    #[must_use]
+    pub fn because(mut self, reason: Reason) -> OpError {
+        self.facts.reason = Some(reason);
+        self
+    }
+
+    /// Names the command that the message advises.
+    #[must_use]
+    pub fn advising(mut self, next: impl Into<Next>) -> OpError {
+        self.facts.next = Some(next.into());
+        self
+    }
+
+    /// Returns the reason; `None` if the kind says all that a program can know.
+    pub fn reason(&self) -> Option<&Reason> {
+        self.facts.reason.as_ref()
+    }
+
+    pub fn next(&self) -> Option<&Next> {
+        self.facts.next.as_ref()
+    }
+
+    /// Takes over the reason and the advice of the error that led to this one.
+    #[must_use]
+    pub fn with_facts_of(mut self, other: &OpError) -> OpError {
+        self.facts.reason = other.reason().cloned();
+        self.facts.next = other.next().cloned();
+        self
+    }
+
+    /// Changes the kind, and keeps all else.
+    #[must_use]
+    pub fn with_kind(self, kind: ErrorKind) -> OpError {
+        OpError { kind, ..self }
+    }
+
+    /// Changes the words, and keeps all else.
+    #[must_use]
+    pub fn with_message(self, message: impl Into<String>) -> OpError {
+        OpError { message: message.into(), ..self }
+    }
+
+    /// Wraps an error whose message says everything. If that is an `OpError`, its reason and advice stay.
     pub fn from_cause(kind: ErrorKind, cause: impl Into<Cause>) -> OpError {
         let cause = cause.into();
-        OpError::new(kind, cause.to_string()).with_cause(cause)
+        let mut error = OpError::new(kind, cause.to_string());
+        if let Some(inner) = cause.downcast_ref() {
+            error = error.with_facts_of(inner);
+        }
+        error.with_cause(cause)
     }
 
     #[must_use]
@@ -130,8 +212,7 @@ impl OpError {
 
     /// Returns the error of a call that changes nothing, whose outcome is therefore never unknown.
     pub fn of_read(self) -> OpError {
-        let kind = if self.kind == ErrorKind::Unknown { ErrorKind::Unavailable } else { self.kind };
-        OpError { kind, ..self }
+        if self.kind == ErrorKind::Unknown { self.with_kind(ErrorKind::Unavailable) } else { self }
     }
 }
 
@@ -153,6 +234,16 @@ impl<T> Context<T> for Option<T> {
     }
 }
 
+/// Returns an error of KvSvr or the queue. They are unavailable only without a quorum.
+fn of_store(kind: ErrorKind, message: String) -> OpError {
+    let error = OpError::new(kind, message);
+    if kind == ErrorKind::Unavailable {
+        error.because(Reason::NoQuorum).advising(Command::Status)
+    } else {
+        error
+    }
+}
+
 impl From<KvError> for OpError {
     fn from(error: KvError) -> OpError {
         let (kind, hint) = match error {
@@ -161,7 +252,7 @@ impl From<KvError> for OpError {
             KvError::Unavailable(_) => (ErrorKind::Unavailable, WITHOUT_QUORUM),
             KvError::Unknown(_) => (ErrorKind::Unknown, ""),
         };
-        OpError::new(kind, format!("KvSvr: {error}{hint}")).with_cause(error)
+        of_store(kind, format!("KvSvr: {error}{hint}")).with_cause(error)
     }
 }
 
@@ -182,7 +273,7 @@ impl From<QueueError> for OpError {
             QueueError::Unavailable { .. } => (ErrorKind::Unavailable, WITHOUT_QUORUM),
             QueueError::Unknown(_) => (ErrorKind::Unknown, ""),
         };
-        OpError::new(kind, format!("queue: {error}{hint}")).with_cause(error)
+        of_store(kind, format!("queue: {error}{hint}")).with_cause(error)
     }
 }
 
@@ -203,6 +294,14 @@ mod tests {
         let error = OpError::from(KvError::Unavailable("no leader".to_owned()));
         assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
         assert!(error.message.contains("hongbao status"), "{error}");
+    }
+
+    #[test]
+    fn reason_and_advice_survive_every_context() {
+        let below: Result<()> = Err(KvError::Unavailable("no leader".to_owned()).into());
+        let error = below.context(ErrorKind::Other, "refunding").expect_err("failed").of_read();
+        assert_eq!(error.reason(), Some(&Reason::NoQuorum));
+        assert_eq!(error.next(), Some(&Command::Status.into()));
     }
 
     #[test]

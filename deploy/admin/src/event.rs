@@ -18,7 +18,7 @@ use world::UnixMs;
 use crate::api::{EventOutcome, EventReport, EventRequest, Step};
 use crate::clients;
 use crate::connection::{Connected, operation_name};
-use crate::error::{Context, ErrorKind, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 
 /// Reads the active event, and the event time of the node that answered. `NotFound` when there is none.
 pub async fn active(connected: &Connected) -> Result<(EventRecord, UnixMs)> {
@@ -54,10 +54,10 @@ impl EventRequest {
 impl EventReport {
     /// Returns the active event. `NotFound` when there is none.
     pub fn active(&self) -> Result<&EventRecord> {
-        self.event.as_ref().context(
-            ErrorKind::NotFound,
-            "no event is active; activate a build with `hongbao deploy activate`",
-        )
+        let message = "no event is active; activate a build with `hongbao deploy activate`";
+        self.event
+            .as_ref()
+            .ok_or_else(|| OpError::new(ErrorKind::NotFound, message).because(Reason::NoActiveEvent))
     }
 }
 

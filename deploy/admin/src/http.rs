@@ -8,77 +8,123 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use tokio::sync::mpsc;
 use world::net::Net;
 
-pub use access_client::wire::{ErrorBody, ErrorDetail};
 pub use world::net::{Answer, HttpClient, HttpError};
 
+use crate::advice::Next;
 use crate::config::Node;
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::older;
 
-/// The first words of the answer to an unknown call, in every release.
-const NO_ENDPOINT: &str = "the admin port has no endpoint";
+const UPGRADE: &str =
+    ", so the node probably runs an earlier version of hongbao: upgrade every node, and repeat the command";
 
 /// Returns a client of a node's admin port, whose messages name the node.
 pub fn client_of(net: Arc<dyn Net>, node: &Node) -> HttpClient {
     HttpClient::new(net, &node.admin).named(format!("{} ({})", node.id, node.admin))
 }
 
-/// The HTTP status and error code of one kind of error.
-struct WireError {
-    kind: ErrorKind,
-    status: StatusCode,
-    code: &'static str,
+/// The body of an error, in the admin API and with `-o json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErrorBody {
+    pub error: ErrorDetail,
 }
 
-static CODES: [WireError; 9] = [
-    WireError { kind: ErrorKind::Other, status: StatusCode::INTERNAL_SERVER_ERROR, code: "error" },
-    WireError { kind: ErrorKind::Invalid, status: StatusCode::BAD_REQUEST, code: "bad_request" },
-    WireError { kind: ErrorKind::NotFound, status: StatusCode::NOT_FOUND, code: "not_found" },
-    WireError { kind: ErrorKind::Conflict, status: StatusCode::CONFLICT, code: "conflict" },
-    WireError { kind: ErrorKind::Denied, status: StatusCode::FORBIDDEN, code: "denied" },
-    WireError { kind: ErrorKind::Unavailable, status: StatusCode::SERVICE_UNAVAILABLE, code: "unavailable" },
-    WireError { kind: ErrorKind::Unknown, status: StatusCode::GATEWAY_TIMEOUT, code: "unknown" },
-    WireError { kind: ErrorKind::Refused, status: StatusCode::CONFLICT, code: "guard" },
-    WireError { kind: ErrorKind::Unverified, status: StatusCode::UNPROCESSABLE_ENTITY, code: "unverified" },
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErrorDetail {
+    /// The [kind's code](ErrorKind::code).
+    pub code: String,
+    /// The name of a [`Reason`], or else the code. Nodes of version 0.3.0 and earlier send none.
+    #[serde(default)]
+    pub reason: Option<String>,
+    #[serde(default)]
+    pub fields: Map<String, Value>,
+    /// For people.
+    pub message: String,
+    /// True if the same request may succeed later.
+    #[serde(default)]
+    pub retryable: bool,
+    /// A [`Next`]. It stays JSON here, so that advice of a later version spoils no error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<Value>,
+}
+
+/// The kinds that a node answers with, and their HTTP statuses. Any other is sent as the first.
+const STATUSES: [(ErrorKind, StatusCode); 9] = [
+    (ErrorKind::Other, StatusCode::INTERNAL_SERVER_ERROR),
+    (ErrorKind::Invalid, StatusCode::BAD_REQUEST),
+    (ErrorKind::NotFound, StatusCode::NOT_FOUND),
+    (ErrorKind::Conflict, StatusCode::CONFLICT),
+    (ErrorKind::Denied, StatusCode::FORBIDDEN),
+    (ErrorKind::Unavailable, StatusCode::SERVICE_UNAVAILABLE),
+    (ErrorKind::Unknown, StatusCode::GATEWAY_TIMEOUT),
+    (ErrorKind::Refused, StatusCode::CONFLICT),
+    (ErrorKind::Unverified, StatusCode::UNPROCESSABLE_ENTITY),
 ];
 
 impl OpError {
+    pub fn to_body(&self) -> ErrorBody {
+        let code = self.kind.code().to_owned();
+        let (reason, fields) = self.reason().map_or_else(|| (code.clone(), Map::new()), Reason::to_parts);
+        let error = ErrorDetail {
+            code,
+            reason: Some(reason),
+            fields,
+            message: self.message.clone(),
+            retryable: self.is_transient(),
+            next: self.next().and_then(|next| serde_json::to_value(next).ok()),
+        };
+        ErrorBody { error }
+    }
+
     pub fn into_answer(self) -> (StatusCode, ErrorBody) {
-        let known = CODES.iter().find(|known| known.kind == self.kind).unwrap_or(&CODES[0]);
-        let retryable = self.is_transient();
-        let WireError { status, code, .. } = *known;
-        let code = code.to_owned();
-        let message = self.message;
-        (status, ErrorBody { error: ErrorDetail { code, message, retryable, retry_after_ms: None } })
+        let known = STATUSES.into_iter().find(|(kind, _)| *kind == self.kind);
+        let (kind, status) = known.unwrap_or(STATUSES[0]);
+        (status, self.with_kind(kind).to_body())
     }
 
     /// Reads the error that an answer carries. One without a code of ours is judged by its status.
     pub fn from_answer(path: &str, answer: &Answer) -> OpError {
-        let Ok(ErrorBody { error }) = serde_json::from_slice(&answer.body) else {
+        let Ok(ErrorBody { error: detail }) = serde_json::from_slice(&answer.body) else {
             return OpError::new(kind_of("", answer.status), format!("{path} answered {}", answer.status));
         };
-        let mut message = error.message;
-        if message.starts_with(NO_ENDPOINT) {
-            message += ", so the node probably runs an earlier version of hongbao: upgrade every node, and repeat \
-                        the command";
+        let kind = kind_of(&detail.code, answer.status);
+        let mut error = detail.into_error(kind);
+        if error.reason() == Some(&Reason::NoEndpoint) {
+            error.message.push_str(UPGRADE);
         }
-        OpError::new(kind_of(&error.code, answer.status), message)
+        error
+    }
+}
+
+impl ErrorDetail {
+    fn into_error(self, kind: ErrorKind) -> OpError {
+        let Some(name) = self.reason else { return older::error(kind, self.message) };
+        let mut error = OpError::new(kind, self.message);
+        if let Some(reason) = Reason::from_parts(&name, self.fields) {
+            error = error.because(reason);
+        }
+        if let Some(next) = self.next.and_then(|next| serde_json::from_value::<Next>(next).ok()) {
+            error = error.advising(next);
+        }
+        error
     }
 }
 
 fn kind_of(code: &str, status: StatusCode) -> ErrorKind {
-    let alike = match status.as_u16() {
-        401 => 403,
-        422 => 400,
+    let alike = match status {
+        StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
+        StatusCode::UNPROCESSABLE_ENTITY => StatusCode::BAD_REQUEST,
         status => status,
     };
-    let by_code = CODES.iter().find(|known| known.code == code);
-    let known = by_code.or_else(|| CODES.iter().find(|known| known.status.as_u16() == alike));
-    known.map_or(ErrorKind::Other, |known| known.kind)
+    let by_code = STATUSES.into_iter().find(|(kind, _)| kind.code() == code);
+    let known = by_code.or_else(|| STATUSES.into_iter().find(|(_, status)| *status == alike));
+    known.map_or(ErrorKind::Other, |(kind, _)| kind)
 }
 
 /// Encodes the body of a request. Never fails for the types of `api.rs`.
@@ -135,26 +181,69 @@ pub(crate) async fn admin_download(
 #[cfg(test)]
 mod tests {
     use http::HeaderMap;
+    use serde_json::json;
 
     use super::*;
+    use crate::advice::Command;
+
+    fn received(status: StatusCode, body: &impl Serialize) -> OpError {
+        let answer = Answer { status, headers: HeaderMap::new(), body: json_body(body).expect("JSON") };
+        OpError::from_answer("/v1/zones", &answer)
+    }
 
     #[test]
     fn a_call_that_an_earlier_version_lacks_asks_for_an_upgrade() {
-        let words = "the admin port has no endpoint invitations for this method";
-        let (status, body) = OpError::new(ErrorKind::NotFound, words).into_answer();
-        let answer = Answer { status, headers: HeaderMap::new(), body: json_body(&body).expect("JSON") };
-        let read = OpError::from_answer("/v1/invitations", &answer);
+        let message = "the admin port has no endpoint invitations for this method";
+        let read =
+            received(StatusCode::NOT_FOUND, &json!({ "error": { "code": "not_found", "message": message } }));
         assert_eq!(read.kind, ErrorKind::NotFound);
         assert!(read.message.contains("upgrade every node"), "{read}");
     }
 
     #[test]
+    fn reason_fields_and_advice_reach_the_caller() {
+        let reason = Reason::AwaitsApproval { request: "5f2a".to_owned() };
+        let next = Command::Approve.with(["5f2a"]);
+        let sent = OpError::new(ErrorKind::Refused, "wait").because(reason.clone()).advising(next.clone());
+        let (status, body) = sent.into_answer();
+        let expected = json!({
+            "code": "guard",
+            "reason": "awaits_approval",
+            "fields": { "request": "5f2a" },
+            "message": "wait",
+            "retryable": false,
+            "next": { "command": "approve", "arguments": ["5f2a"] },
+        });
+        assert_eq!(json!(body.error), expected);
+        let read = received(status, &body);
+        assert_eq!(read.reason(), Some(&reason));
+        assert_eq!(read.next(), Some(&next));
+    }
+
+    #[test]
+    fn the_message_of_an_answer_with_a_reason_is_never_read() {
+        let words = format!("{}5f2a`", older::APPROVE_HINT);
+        let (status, body) = OpError::new(ErrorKind::Refused, words).into_answer();
+        assert_eq!(body.error.reason.as_deref(), Some("guard"));
+        assert_eq!(received(status, &body).reason(), None);
+    }
+
+    #[test]
+    fn an_error_of_a_later_version_keeps_its_kind_and_message() {
+        let error =
+            json!({ "code": "guard", "reason": "new", "message": "no", "next": { "command": "new" } });
+        let read = received(StatusCode::CONFLICT, &json!({ "error": error }));
+        assert_eq!(read.kind, ErrorKind::Refused);
+        assert_eq!(read.message, "no");
+        assert_eq!(read.next(), None);
+    }
+
+    #[test]
     fn errors_keep_their_kind_on_the_wire() {
-        for WireError { kind, .. } in &CODES {
-            let (status, body) = OpError::new(*kind, "because").into_answer();
-            let answer = Answer { status, headers: HeaderMap::new(), body: json_body(&body).expect("JSON") };
-            let read = OpError::from_answer("/v1/zones", &answer);
-            assert_eq!((read.kind, &*read.message), (*kind, "because"));
+        for (kind, _) in STATUSES {
+            let (status, body) = OpError::new(kind, "because").into_answer();
+            let read = received(status, &body);
+            assert_eq!((read.kind, &*read.message), (kind, "because"));
         }
         // Answers of proxies and of endpoints with codes of their own.
         assert_eq!(kind_of("zone", StatusCode::CONFLICT), ErrorKind::Conflict);

@@ -5,6 +5,7 @@
 //!
 //! Not here: the endpoints (crate `node`), and options, tables and exit codes (crate `hongbao`).
 
+pub mod advice;
 pub mod api;
 pub mod clients;
 pub mod cluster;
@@ -16,6 +17,7 @@ pub mod event;
 pub mod http;
 pub mod lifecycle;
 pub mod money;
+pub mod older;
 pub mod security;
 pub mod text;
 

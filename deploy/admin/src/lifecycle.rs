@@ -14,6 +14,7 @@ pub mod amend;
 pub mod finish;
 pub mod follow;
 pub mod launch;
+pub mod next;
 pub mod wait;
 
 use futures_util::future::LocalBoxFuture;

@@ -163,7 +163,7 @@ impl Money {
             false => "was never activated in this cluster",
         };
         let message = format!("{refused}; build {} of event {} {came}", manifest.build, manifest.event);
-        Ok(OpError::new(refused.kind, message))
+        Ok(refused.with_message(message))
     }
 
     /// Checks that this build is the active one, a past one that is not refunded or, if `earlier`, any past one

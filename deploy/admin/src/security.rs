@@ -1,5 +1,6 @@
 //! Who and what a cluster trusts: people, certificates and keys, and the journal of what people did.
 
+pub mod accepted;
 pub mod agenda;
 pub mod approvals;
 pub mod details;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
+use ticket::control::EventRecord;
 use world::UnixMs;
 use world::text::printable_line;
 
@@ -11,10 +12,20 @@ pub use access_client::wire::date as timestamp;
 
 /// Names an event: its id, which commands take, and its name if that says more.
 pub fn event_title(id: &str, name: &str) -> String {
+    format!("{}{}", printable_line(id), name_suffix(id, name))
+}
+
+/// Returns the [title](event_title) of a record's event.
+pub fn title_of(event: &EventRecord) -> String {
+    event_title(&event.event, event.title())
+}
+
+/// Returns what follows an event's id in its title: nothing if the name says no more than the id.
+pub fn name_suffix(id: &str, name: &str) -> String {
     if name.is_empty() || name.eq_ignore_ascii_case(id) {
-        return printable_line(id);
+        return String::new();
     }
-    printable_line(&format!("{id} \"{name}\""))
+    printable_line(&format!(" \"{name}\""))
 }
 
 /// Suggests the command that finishes an event. The shell adds the build directory.
@@ -24,18 +35,22 @@ pub(crate) fn finish_hint(event: &str) -> String {
 
 /// Proposes a folder for the files of `event finish`, quoted for a shell.
 pub fn closing_folder(event: &str) -> String {
-    shell_word(&format!("{event}-closing"))
+    shell_word(&closing_name(event))
 }
 
-/// Quotes a path for a shell, if it needs that.
-pub fn quoted(path: &Path) -> String {
-    shell_word(&path.to_string_lossy())
+pub(crate) fn closing_name(event: &str) -> String {
+    format!("{event}-closing")
 }
 
 /// Quotes a text for a shell, if it needs that.
 pub fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-".contains(character));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// Quotes a path for a shell, if it needs that.
+pub fn quoted(path: &Path) -> String {
+    shell_word(&path.to_string_lossy())
 }
 
 /// Formats an instant for people, in the time zone with this IANA name, or else in UTC.

@@ -253,6 +253,7 @@ pub fn main() -> ExitCode {
     let matches = without_empty_variables(with_version(command())).get_matches();
     let parse = || Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let cli = parse();
+    let fail = |failure: &OpError| shell::failure::report(failure, cli.output);
     shell::hint::Invocation::of(Cli::command, &matches).install();
     shell::language::choose(cli.lang);
     let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {
@@ -287,16 +288,6 @@ pub fn main() -> ExitCode {
 /// Returns the definition of the whole command line, with its help.
 pub fn command() -> clap::Command {
     help::complete(waiting::add_option(Cli::command()))
-}
-
-fn fail(failure: &OpError) -> ExitCode {
-    if failure.is_transient() {
-        shell::names::forget_cluster();
-    }
-    for line in failure.message.lines() {
-        eprintln!("hongbao: {line}");
-    }
-    exit::code(failure.kind)
 }
 
 /// Makes `-V` print version and commit, and `--version` the data formats too. Both print a single line.

@@ -27,9 +27,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{EVENT_FILES, Health};
+use admin::api::Health;
 use admin::config::{Cluster, Node};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Result, WaitReason};
 use admin::http::HttpClient;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -42,16 +42,17 @@ use shell::output::{Format, print, table};
 use world::net::Net;
 use world::{NodeId, ZoneId};
 
+use admin::older::EVENT_FILES;
 use layout::DevDir;
 pub use payouts::Payouts;
 use wallet::{DevWallet, WalletStatus};
+use world::poll::Poll;
 
 const SERVING_WITHIN: Duration = Duration::from_secs(60);
 /// Time after which `up` says what a node waits for.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 /// Time that `down` waits after SIGTERM, and again after SIGKILL.
 const STOP_WITHIN: Duration = Duration::from_secs(15);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeStatus {
@@ -222,11 +223,8 @@ pub async fn down(dir: &Path) -> Result<()> {
             }
             process::signal(pid, signal)?;
         }
-        let mut waited = Duration::ZERO;
-        while waited < STOP_WITHIN && !dev.all_running().is_empty() {
-            tokio::time::sleep(LOOK_EVERY).await;
-            waited += LOOK_EVERY;
-        }
+        let mut poll = Poll::within(STOP_WITHIN);
+        while !dev.all_running().is_empty() && poll.again().await {}
     }
     match dev.all_running().first() {
         None => Ok(()),
@@ -268,7 +266,7 @@ async fn health(net: &Arc<dyn Net>, admin: &str) -> Option<Health> {
 /// Returns true if a node serves, or lacks only the event's files.
 async fn is_up(net: &Arc<dyn Net>, node: &Node) -> bool {
     let Some(health) = health(net, &node.admin).await else { return false };
-    let lacks_files = health.waiting_for.as_deref() == Some(EVENT_FILES);
+    let lacks_files = health.wait_reason() == Some(WaitReason::EventFiles);
     if lacks_files {
         eprintln!("hongbao: {} waits for {EVENT_FILES}", node.id);
     }
@@ -283,7 +281,7 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
         Err(OpError::new(kind, format!("{node} {what}; its log ends with:\n{tail}")))
     };
     let mut started = BTreeSet::new();
-    let mut waited = Duration::ZERO;
+    let mut poll = Poll::within(SERVING_WITHIN);
     let mut is_explained = false;
     let mut awaited = cluster.nodes.iter().peekable();
     while let Some(next) = awaited.peek().copied() {
@@ -300,11 +298,11 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
             awaited.next();
             continue;
         }
-        if waited >= SERVING_WITHIN {
+        if !poll.again().await {
             let what = format!("is not serving after {} s", SERVING_WITHIN.as_secs());
             return failed(ErrorKind::Unavailable, next.id, &what);
         }
-        if waited >= EXPLAIN_AFTER
+        if poll.elapsed() >= EXPLAIN_AFTER
             && !is_explained
             && let Some(Health { waiting_for: Some(what), .. }) = health(&net, &next.admin).await
         {
@@ -312,8 +310,6 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
             eprintln!("hongbao: still waiting; you can run other commands meanwhile, or interrupt this one");
             is_explained = true;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
-        waited += LOOK_EVERY;
     }
     Ok(())
 }

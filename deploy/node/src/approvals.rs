@@ -22,9 +22,11 @@ pub(crate) mod agendas;
 use std::collections::BTreeMap;
 
 use access::records::{self, Update, Versioned};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::advice::Command;
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
+use admin::older::APPROVE_HINT;
 use admin::security::agenda::Agenda;
-use admin::security::approvals::{APPROVE_HINT, describe_decline};
+use admin::security::approvals::describe_decline;
 use admin::security::details::Details;
 use admin::security::journal;
 use admin::security::people::{APPROVAL_PREFIX, Approval, ApprovalState, Declined, PersonRequest};
@@ -217,7 +219,7 @@ pub(crate) async fn take(
         // Only a request that has just expired is cleared away.
         let record = seen.ok_or_else(contended)?.record;
         match next(&record, deed.end) {
-            Next::Wait => Err(waiting(deed, id)),
+            Next::Wait => Err(waiting(deed, id, &record)),
             Next::AskAgain => Err(ask_in(record.round.saturating_add(1)).await?),
             Next::Continue => Ok(Update::Keep(Permit::of(id, &record))),
             Next::Begin => {
@@ -271,7 +273,7 @@ async fn store(kv: &dyn Kv, requests: &Requests, deed: &Deed, request: &Approval
 /// Stores a new request, and returns the refusal that tells its asker what to do.
 async fn ask(kv: &dyn Kv, requests: &Requests, deed: &Deed, request: Approval) -> Result<OpError> {
     let id = store(kv, requests, deed, &request).await?;
-    let mut refusal = waiting(deed, &id);
+    let mut refusal = waiting(deed, &id, &request);
     let earlier = newest(requests, &request.asked_by, &deed.sentence, request.asked_ms);
     if let Some(declined) = earlier.and_then(|(_, earlier)| earlier.record.declined.as_ref()) {
         refusal.message.push_str(&format!("\nLast time, {}", describe_decline(declined)));
@@ -281,19 +283,17 @@ async fn ask(kv: &dyn Kv, requests: &Requests, deed: &Deed, request: Approval) -
     Ok(refusal)
 }
 
-fn waiting(deed: &Deed, id: &str) -> OpError {
-    let fix = format!("{APPROVE_HINT}{id}`, then repeat this command.");
-    OpError::new(
-        ErrorKind::Refused,
-        format!("a second treasurer must approve this request: {}.\n{fix}", described(deed)),
-    )
+fn waiting(deed: &Deed, id: &str, request: &Approval) -> OpError {
+    let what = request.with_event_name(&described(deed));
+    let message = format!(
+        "a second treasurer must approve this request: {what}.\n{APPROVE_HINT}{id}`, then repeat this command."
+    );
+    let error = OpError::new(ErrorKind::Refused, message);
+    error.because(Reason::AwaitsApproval { request: id.to_owned() }).advising(Command::Approve.with([id]))
 }
 
 fn contended() -> OpError {
-    OpError::new(
-        ErrorKind::Conflict,
-        "another command changed this request at the same time: check `hongbao approvals`",
-    )
+    OpError::contended("another command changed this request at the same time: check `hongbao approvals`")
 }
 
 /// Reads a request. `NotFound` if there is none, or if it has expired.

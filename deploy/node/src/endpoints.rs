@@ -159,9 +159,9 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
     let kv = &*admin.kv;
     match words {
         ["health"] => {
-            let NodeReport { serving, waiting_for, .. } = admin.report();
+            let NodeReport { serving, waiting_for, waiting_reason, .. } = admin.report();
             let status = if serving { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            Ok((status, Json(Health { serving, waiting_for })).into_response())
+            Ok((status, Json(Health { serving, waiting_for, waiting_reason })).into_response())
         }
         ["", "metrics"] => {
             Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], admin.metrics().await).into_response())

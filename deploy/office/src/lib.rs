@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 use admin::api::{EventRequest, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::event::names::Names;
 use admin::http::{Answer, json_body};
 use admin::security::people::Identity;
 use axum::Router;
@@ -96,19 +95,8 @@ impl Office {
         }
         let body =
             to_bytes(body, REQUEST_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving the request")?;
-        match self.serve(route, &head, body).await {
-            Ok(answer) => Ok(respond(StatusCode::OK, JSON, answer.to_string())),
-            Err(error) if route.role().is_none() || error.is_transient() => Err(error),
-            Err(error) => Err(self.with_names(error).await),
-        }
-    }
-
-    /// Adds events' names to a refusal for a person who has signed in.
-    async fn with_names(&self, mut error: OpError) -> OpError {
-        let Some(missing) = Names::default().missing(&error.message).pop_last() else { return error };
-        let names = Names::read(&self.desk.reader(), missing).await.unwrap_or_default();
-        error.message = names.apply(&error.message);
-        error
+        let answer = self.serve(route, &head, body).await?;
+        Ok(respond(StatusCode::OK, JSON, answer.to_string()))
     }
 
     async fn serve(&self, route: Route, head: &Parts, body: Bytes) -> Result<Value> {

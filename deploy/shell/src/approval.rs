@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use admin::connection::Connected;
 use admin::error::{OpError, Result};
-use admin::security::approvals::{self, APPROVE_HINT};
+use admin::older::{self, APPROVE_HINT};
+use admin::security::approvals;
 use world::text::printable;
 
 /// Digits of an id that a hint shows.
@@ -37,7 +38,7 @@ pub(crate) fn is_repeating() -> bool {
 /// none, or if this process does not wait.
 pub async fn wait_or_fail(connected: &Connected, error: OpError) -> Result<()> {
     let Some(id) = approvals::awaited(&error).filter(|_| waits()) else { return Err(error) };
-    for line in error.message.lines().filter(|line| !line.starts_with(APPROVE_HINT)) {
+    for line in older::without_approve_hint(&error.message) {
         eprintln!("hongbao: {}", printable(line));
     }
     let short = id.get(..SHOWN_DIGITS).unwrap_or(id);

@@ -1,11 +1,13 @@
 //! Completes the commands that messages suggest, so that they can be pasted.
 //!
-//! Libraries and nodes suggest a command in backticks, and know neither the caller's cluster nor the build
-//! directory. This adds both from the running command's own options.
+//! Libraries and nodes know neither the caller's cluster nor the build directory. This adds both from the running
+//! command's own options: to their advice for programs (`advised.rs`), and to each command line in backticks. Only
+//! the command line's parser reads those, and nothing reads the words around them.
 //!
 //! Invariant: a suggestion that still begins with `hongbao` is a whole command line. One that lacks a value loses
 //! that word, and is followed by what the reader has to add. Text that is no command stays as it is.
 
+mod advised;
 mod values;
 
 use std::path::{Path, PathBuf};
@@ -16,15 +18,14 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
-use self::values::{NAMED_ONLY, PLACEHOLDERS, Source};
+pub use self::advised::{Advised, advise};
+use self::values::{NAMED_ONLY, OTHER_BUILD, PLACEHOLDERS, Source};
 
 const OPENING: &str = "`hongbao ";
 /// The command that another person runs, in another shell.
 const OF_OTHERS: &str = "approve";
 /// Commands that are given the next event's build, and whose messages may be about the previous event.
 const BEFORE_AN_EVENT: [&str; 3] = ["activate", "launch", "doctor"];
-/// Words after a suggestion by which its message names another build than the caller's.
-const ANOTHER_BUILD: [&str; 2] = [" with the directory", " for "];
 
 static RUNNING: Mutex<Option<Invocation>> = Mutex::new(None);
 
@@ -75,9 +76,7 @@ impl Invocation {
         while let Some((before, tail)) = rest.split_once(OPENING)
             && let Some((line, after)) = tail.split_once('`')
         {
-            let means_another = ANOTHER_BUILD.iter().any(|words| after.starts_with(words))
-                && !after.starts_with(" for details");
-            let suggestion = self.complete_line(line, means_another);
+            let suggestion = self.complete_line(line);
             completed.push_str(before);
             completed.push_str(&suggestion.unwrap_or_else(|| format!("{OPENING}{line}`")));
             rest = after;
@@ -86,10 +85,11 @@ impl Invocation {
     }
 
     /// Returns what replaces a suggestion and its backticks.
-    fn complete_line(&self, line: &str, means_another: bool) -> Option<String> {
+    fn complete_line(&self, line: &str) -> Option<String> {
         if NAMED_ONLY.contains(&line) {
             return Some(format!("`{line}`"));
         }
+        let means_another = split_words(line).contains(&OTHER_BUILD);
         let (words, mut missing) = without_placeholders(line);
         if *words.first()? == OF_OTHERS {
             return None;
@@ -183,13 +183,16 @@ fn option<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|arg| arg.get_long() == Some(long))
 }
 
+fn running() -> Option<Invocation> {
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
 /// Completes the suggestions in a message. The rows of a table keep their width and their users' text.
 pub fn complete(text: &str) -> String {
     if !text.contains(OPENING) {
         return text.to_owned();
     }
-    let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let Some(running) = running else { return text.to_owned() };
+    let Some(running) = running() else { return text.to_owned() };
     let completed =
         |line: &str| if line.starts_with('│') { line.to_owned() } else { running.complete(line) };
     text.split_inclusive('\n').map(completed).collect()

@@ -12,6 +12,7 @@ pub mod pipes;
 pub mod approval;
 pub mod cluster_dir;
 pub mod exit;
+pub mod failure;
 pub mod hint;
 pub mod instant;
 pub mod language;

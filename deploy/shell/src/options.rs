@@ -154,7 +154,6 @@ pub fn open_archive(file: &Path, dir: &Path) -> Result<(Arc<Archive>, BuildDir)>
 
 /// Tells the user if a command uses another directory than the named one, and returns the used one.
 pub fn announce(named: &Path, used: BuildDir) -> BuildDir {
-    names::add_build(&used);
     if used.path != named {
         eprintln!("hongbao: {} was amended; using {}", named.display(), used.path.display());
         hint::name_build(&used.path);

@@ -7,7 +7,7 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::text::{local_time, rfc3339};
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
@@ -121,9 +121,10 @@ pub fn confirm(what: &str, expected: &str) -> Result<()> {
     if crate::approval::is_repeating() {
         return Ok(());
     }
-    let is_asked = io::stdin().is_terminal();
-    ErrorKind::Invalid
-        .unless(is_asked, || "cannot ask for confirmation without a terminal: add --yes".to_owned())?;
+    if !io::stdin().is_terminal() {
+        let message = "cannot ask for confirmation without a terminal: add --yes";
+        return Err(OpError::new(ErrorKind::Invalid, message).because(Reason::NeedsConfirmation));
+    }
     write!(io::stderr(), "type the {what} to continue: ")
         .context(ErrorKind::Other, "asking for confirmation")?;
     let mut answer = String::new();

@@ -18,10 +18,14 @@ macro_rules! eprintln {
     };
 }
 
-/// Writes to standard error. If that fails there is nowhere to say so.
+/// Writes a message to standard error, with its suggested commands completed.
 pub fn write_error(text: &str) {
-    let shown = crate::names::show(&crate::hint::complete(text));
-    let _ = io::stderr().write_all(shown.as_bytes());
+    write_error_verbatim(&crate::hint::complete(text));
+}
+
+/// Writes to standard error. If that fails there is nowhere to say so.
+pub(crate) fn write_error_verbatim(text: &str) {
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// Writes to standard output. Any failure but a closed pipe, such as a full disk, is an error.

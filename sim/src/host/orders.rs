@@ -8,7 +8,7 @@ use std::time::Duration;
 use admin::api::{ZoneRequest, ZonesReport};
 use admin::cluster::health::Advice;
 use admin::cluster::{membership, zone};
-use admin::error::{ErrorKind, OpError};
+use admin::error::{ErrorKind, OpError, Reason};
 use admin::event;
 use ticket::rules::{STOPPED, UNSET};
 use tokio::sync::mpsc;
@@ -104,7 +104,7 @@ async fn send(tools: &Tools, order: Order, may_force: bool) -> Result<OperatorRe
                 |force| zone::request(connected, zone, verb, ZoneRequest { force, ..because("simulated") });
             let outcome = match ask(false).await {
                 // The operator forces the failover of a serving zone, which is the worst case.
-                Err(refusal) if may_force && refusal.message.contains("--force") => {
+                Err(refusal) if may_force && refusal.reason() == Some(&Reason::ZoneServing { zone }) => {
                     tools.shared.happened("failover-refused-without-force");
                     was_forced = true;
                     ask(true).await?

@@ -22,9 +22,10 @@ use std::time::Duration;
 use admin::clients;
 use admin::config::Cluster;
 use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::release::Treasury;
+use admin::security::approvals;
 use admin::security::people::{Approval, ApprovalState};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -369,12 +370,12 @@ impl Operator {
     /// Returns true once a failed command is worth repeating.
     async fn prepare_repeat(&self, failure: &OpError) -> bool {
         let is_transient = match failure.kind {
-            ErrorKind::Refused => match self.approve(&failure.message).await {
+            ErrorKind::Refused => match self.approve(failure).await {
                 Ok(is_approved) => return is_approved,
                 Err(_) => true,
             },
             // The request of a killed attempt may overtake the next attempt.
-            ErrorKind::Conflict => failure.message.to_lowercase().contains("another command"),
+            ErrorKind::Conflict => failure.reason() == Some(&Reason::Contended),
             _ => failure.is_transient(),
         };
         tokio::time::sleep(AGAIN_AFTER).await;
@@ -382,11 +383,13 @@ impl Operator {
     }
 
     /// Has the second treasurer approve the request that a refusal names. Returns false if it names none.
-    async fn approve(&self, refusal: &str) -> Result<bool> {
+    async fn approve(&self, refusal: &OpError) -> Result<bool> {
+        let Some(id) = approvals::awaited(refusal) else { return Ok(false) };
         let approver = self.connect_as(APPROVER)?;
         let requests: BTreeMap<String, Approval> = approver.get("/v1/approvals").await?;
-        let mut waiting = requests.iter().filter(|(_, request)| request.state == ApprovalState::Waiting);
-        let Some((id, _)) = waiting.find(|(id, _)| refusal.contains(id.as_str())) else { return Ok(false) };
+        if requests.get(id).is_none_or(|request| request.state != ApprovalState::Waiting) {
+            return Ok(false);
+        }
         let path = format!("/v1/approvals/{id}");
         let _: Approval = approver.call_any(|_| false, Method::POST, &path, Bytes::new()).await?;
         self.shared.state.happened("approvals");

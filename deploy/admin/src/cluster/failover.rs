@@ -15,8 +15,9 @@ use ticket::manifest::Roster;
 use world::{NodeId, UnixMs, ZoneId};
 
 use super::health::Judgements;
+use crate::advice::Command;
 use crate::api::{Duty, ZoneHealth, ZoneRequest};
-use crate::error::{ErrorKind, OpError};
+use crate::error::{ErrorKind, OpError, Reason};
 
 /// Number of operation ids that a zone's record keeps. An older retry is treated as a new command.
 const OPERATIONS_KEPT: usize = 8;
@@ -87,7 +88,20 @@ impl From<Guard> for OpError {
             Guard::Superseded(_) => ErrorKind::Conflict,
             _ => ErrorKind::Refused,
         };
-        OpError::new(kind, guard.to_string())
+        let error = OpError::new(kind, guard.to_string());
+        match guard {
+            Guard::Serves(zone) => error.because(Reason::ZoneServing { zone }),
+            Guard::AnotherOpen { open } => error
+                .because(Reason::AnotherZoneFailedOver { zone: open })
+                .advising(Command::ZoneRestore.with([open])),
+            Guard::TooFewHealthy { healthy, .. } => {
+                error.because(Reason::TooFewZones { serving: healthy }).advising(Command::Status)
+            }
+            Guard::NotServing { zone, .. } => {
+                error.because(Reason::ZoneNotServing { zone }).advising(Command::Status)
+            }
+            Guard::UnknownZone(_) | Guard::Superseded(_) | Guard::CopiesUnverified { .. } => error,
+        }
     }
 }
 

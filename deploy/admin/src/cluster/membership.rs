@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use http::Method;
 use tokio::time::Instant;
+use world::poll::Poll;
 use world::{GroupId, NodeId};
 
 use crate::api::{GroupStep, MemberRequest, MembersReport, StepsReport};
@@ -19,7 +20,6 @@ use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{ErrorKind, OpError, Result};
 use crate::http::json_body;
 
-const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Time after which a guard's refusal is final: a node that has just died is missed a moment later.
 const REFUSED_FOR_GOOD_AFTER: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ pub fn disk_of(connected: &Connected, node: NodeId) -> BoxFuture<'_, Result<Stri
         let report: MembersReport = asked.map_err(|failure| {
             let hint = format!("start {node} on an empty data directory first");
             let message = format!("cannot ask {node} for its new disk ({failure}): {hint}");
-            OpError::new(failure.kind, message)
+            failure.with_message(message)
         })?;
         Ok(report.disk)
     })
@@ -121,13 +121,12 @@ impl<'a> Change<'a> {
     /// Returns the next step of every group. `Refused` if a safety check fails, `Unavailable` without
     /// leaders.
     pub async fn look(&self) -> Result<Steps> {
-        let started = Instant::now();
+        let mut poll = Poll::within(REFUSED_FOR_GOOD_AFTER);
         loop {
             let groups = self.ask(true).await?;
-            match refused(&groups) {
-                Ok(()) => return Ok(groups),
-                Err(refused) if started.elapsed() > REFUSED_FOR_GOOD_AFTER => return Err(refused),
-                Err(_) => tokio::time::sleep(ROUND_PAUSE).await,
+            let Err(refusal) = refused(&groups) else { return Ok(groups) };
+            if !poll.again().await {
+                return Err(refusal);
             }
         }
     }
@@ -135,7 +134,7 @@ impl<'a> Change<'a> {
     /// Takes steps until every group is done. On timeout it fails with `Refused` if a safety check still
     /// fails, and else with `Unavailable`. The groups keep their progress.
     pub async fn until_done(&self, within: Duration, progress: impl Fn(String)) -> Result<Steps> {
-        let started = Instant::now();
+        let mut poll = Poll::within(within);
         let mut shown = BTreeMap::new();
         loop {
             // A leader may have gone: what is not known now is asked again.
@@ -149,14 +148,13 @@ impl<'a> Change<'a> {
             if settled(&groups) {
                 return Ok(groups);
             }
-            if started.elapsed() > within {
+            if !poll.again().await {
                 refused(&groups)?;
                 let done = groups.values().filter(|group| group.step == "done").count();
                 let open = self.groups.len() - done;
                 let message = format!("{open} groups are not done yet; repeat the command to continue");
                 return Err(OpError::new(ErrorKind::Unavailable, message));
             }
-            tokio::time::sleep(ROUND_PAUSE).await;
         }
     }
 }

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use http::Method;
 use tokio::time::Instant;
+use world::poll::Poll;
 
 use crate::cluster::placement::{Assignment, PLACEMENT_PATH, Placement, PlacementRequest};
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::http::json_body;
-
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 pub async fn placement(connected: &Connected) -> Result<Placement> {
     connected.get(PLACEMENT_PATH).await
@@ -33,7 +32,7 @@ pub async fn await_end(
     is_open: impl Fn(&Placement) -> bool,
     mut progress: impl FnMut(&Placement),
 ) -> Result<Placement> {
-    let started = Instant::now();
+    let mut poll = Poll::within(within);
     loop {
         let failure = match placement(connected).await {
             Ok(placement) => {
@@ -46,13 +45,13 @@ pub async fn await_end(
             Err(error) if error.is_transient() => error.message,
             Err(error) => return Err(error),
         };
-        ErrorKind::Unavailable.unless(started.elapsed() < within, || {
-            format!(
+        if !poll.again().await {
+            let message = format!(
                 "the moves have not ended after {} s ({failure}). They continue without this command: check with \
                  `hongbao status` that their destinations run, and repeat it to wait again",
                 within.as_secs()
-            )
-        })?;
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            );
+            return Err(OpError::new(ErrorKind::Unavailable, message));
+        }
     }
 }

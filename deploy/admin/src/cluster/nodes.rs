@@ -20,6 +20,7 @@ use ticket::digest::Digest;
 use ticket::id::BuildId;
 use tokio::time::Instant;
 use world::NodeId;
+use world::poll::Poll;
 
 use crate::config::{Cluster, Node};
 use crate::connection::{Connected, REPORT_WITHIN};
@@ -30,7 +31,6 @@ pub const NODES_KEY: &str = "hongbao/nodes";
 pub const NODES_PATH: &str = "/v1/nodes";
 /// Time that a node which answers has to act on a change.
 const LEARNED_WITHIN: Duration = Duration::from_secs(30);
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// The record at [`NODES_KEY`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -201,11 +201,10 @@ pub async fn await_views(
     nodes: &[Node],
     is_current: impl Fn(&NodesReport) -> bool,
 ) -> Vec<NodeId> {
-    let started = Instant::now();
+    let mut poll = Poll::within(LEARNED_WITHIN);
     let mut waiting = nodes.to_vec();
     let mut silent = Vec::new();
-    while !waiting.is_empty() && started.elapsed() < LEARNED_WITHIN {
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+    while !waiting.is_empty() && poll.again().await {
         for (id, answer) in connected.ask_all::<NodesReport>(&waiting, NODES_PATH, REPORT_WITHIN).await {
             match answer {
                 Ok(report) if !is_current(&report) => continue,

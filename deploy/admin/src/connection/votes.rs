@@ -9,6 +9,7 @@
 use std::borrow::Borrow;
 
 use crate::api::NodeReport;
+use crate::error::WaitReason;
 
 /// Marks a serving node as not serving if another disk of that node has its vote.
 pub fn check(mut reports: Vec<&mut NodeReport>) {
@@ -21,6 +22,7 @@ pub fn check(mut reports: Vec<&mut NodeReport>) {
                 "a vote for its disk ({member}) in {}: run `hongbao kv member replace {node} --reason 'new disk'`",
                 groups.join(", ")
             ));
+            report.waiting_reason = Some(WaitReason::Admission);
             report.serving = false;
         }
     }

@@ -31,8 +31,9 @@ pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
 pub use self::switch_log::note_planned;
 use crate::clients;
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
+use crate::text::title_of;
 
 /// Reads how far the event has come. `build` must hold the edition in force.
 pub fn progress<'a>(
@@ -62,13 +63,17 @@ pub fn progress<'a>(
 
 /// Refuses an event that is closed or has ended.
 pub fn check_open(event: &EventRecord) -> Result<()> {
-    ErrorKind::Refused.unless(matches!(event.state, EventState::Open | EventState::Paused), || {
-        format!(
+    if !matches!(event.state, EventState::Open | EventState::Paused) {
+        let message = format!(
             "event {} is {}, and only an open or paused event can be amended",
-            event.event,
+            title_of(event),
             event.state.name()
-        )
-    })
+        );
+        return Err(
+            OpError::new(ErrorKind::Refused, message).because(Reason::EventNotOpen { build: event.build })
+        );
+    }
+    Ok(())
 }
 
 /// Returns true if a slot is over, and its claims show all that was issued.

@@ -32,7 +32,7 @@ use crate::api::{Accept, ActivateRequest, EventOutcome};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::json_body;
-use crate::text::event_title;
+use crate::text::{event_title, title_of};
 
 /// Time that a node may need for each order and each file of a build that it activates.
 const ACTIVATION_PER_ENTRY: Duration = Duration::from_millis(1);
@@ -258,9 +258,9 @@ impl BuildDir {
         let ours = self.manifest.build;
         let theirs = event.build;
         let dir = self.path.display();
-        let id = &event.event;
+        let id = title_of(event);
         ErrorKind::Refused.unless(ours == theirs, || {
-            let held = format!("{dir} holds build {ours} of event {}", self.manifest.event);
+            let held = format!("{dir} holds build {ours} of event {}", self.title());
             format!(
                 "the active event {id} runs build {theirs}, but {held}: pass the directory of the active \
                  build"

@@ -7,15 +7,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ticket::amendment::Edition;
 use ticket::control::EventRecord;
 use ticket::digest::Digest;
 use ticket::manifest::Manifest;
 
 use crate::connection::Connected;
-use crate::error::{ErrorKind, OpError, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event;
 use crate::event::distribute::{BuildDir, load_manifest};
-use crate::text::quoted;
+use crate::text::{quoted, title_of};
 
 impl BuildDir {
     /// Returns the directories beside this one.
@@ -105,7 +106,7 @@ impl BuildDir {
     /// Explains why this directory cannot be used, given that `event` runs another edition of its build.
     pub(crate) fn not_in_force(&self, event: &EventRecord) -> OpError {
         let dir = quoted(&self.path);
-        let name = &event.event;
+        let name = title_of(event);
         let fix = match (self.find_in_force(event), event.edition().amendment) {
             (Some(found), _) => format!("repeat the command with --build {}", quoted(&found.path)),
             (None, Some(id)) => {
@@ -132,6 +133,7 @@ impl BuildDir {
             ),
             _ => format!("{dir} is outdated, because event {name} was amended: {fix}"),
         };
-        OpError::new(ErrorKind::Conflict, message)
+        let Edition { build, amendment } = event.edition();
+        OpError::new(ErrorKind::Conflict, message).because(Reason::NotInForce { build, amendment })
     }
 }

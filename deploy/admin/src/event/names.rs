@@ -1,10 +1,10 @@
 //! Looks up the names and codes by which people know events and sponsors.
 //!
-//! Nodes, libraries and the journal write ids. [`Names::apply`] adds the names where a person reads their text.
+//! A message gets its event's name from whoever writes it (`text::title_of`). [`Names::apply`] is for texts that
+//! cannot: those of older nodes, and the journal's, whose entries can gain no fields.
 //!
 //! Invariant: a failed look-up fails no command. People then see the id or the number.
 
-mod mentions;
 #[cfg(test)]
 mod tests;
 
@@ -21,11 +21,11 @@ use ticket::rules::{sponsor_key, sponsor_of};
 use tokio::time::timeout;
 use world::text::printable_line;
 
-use self::mentions::Subject;
 use crate::api::history::{EventDetails, EventList};
 use crate::connection::Connected;
 use crate::error::Result;
-use crate::text::event_title;
+use crate::older::mentions::{self, Subject};
+use crate::text::name_suffix;
 
 pub const LOOK_UP_WITHIN: Duration = Duration::from_secs(3);
 
@@ -74,7 +74,7 @@ impl Names {
     }
 
     pub fn add_event(&mut self, build: BuildId, id: &str, name: &str) {
-        let suffix = event_title(id, name).strip_prefix(id).unwrap_or_default().to_owned();
+        let suffix = name_suffix(id, name);
         self.events.insert(build, NamedEvent { id: id.to_owned(), suffix });
     }
 
@@ -169,10 +169,9 @@ impl SponsorCodes {
         SponsorCodes::of(&roster)
     }
 
-    /// Takes the code from a journal's action, such as `stop sponsor KH001`. It outlasts the event's roster.
-    pub fn in_action(action: &str) -> SponsorCodes {
-        let named = action.split_once(" sponsor ").map(|(_, code)| (sponsor_id(code), code.to_owned()));
-        SponsorCodes(named.into_iter().collect())
+    /// Takes the code from a journal's command about a sponsor. It outlasts the event's roster.
+    pub fn of_one(code: Option<String>) -> SponsorCodes {
+        SponsorCodes(code.map(|code| (sponsor_id(&code), code)).into_iter().collect())
     }
 
     fn of(roster: &Roster) -> SponsorCodes {

@@ -15,6 +15,7 @@ use ticket::control::{EventRecord, EventState};
 use ticket::money::yuan;
 use tokio::time::{Instant, sleep};
 use world::UnixMs;
+use world::poll::Poll;
 
 use super::wait::{Unpaid, Wait};
 use super::{Notice, Pending, Procedure};
@@ -27,6 +28,7 @@ use crate::money::release::{ReleaseOptions, ReleaseOutcome};
 use crate::money::{archive, deletion, restored};
 use crate::security::agenda::{AgendaStep, PayLimits};
 use crate::security::journal::{End, Outcome};
+use crate::text::title_of;
 
 /// The longest wait for which a person's command stays.
 pub const PATIENCE: Duration = Duration::from_secs(2 * 3_600);
@@ -36,7 +38,6 @@ const STALLED_AFTER: Duration = Duration::from_secs(60);
 const FOLLOWER_ENDS_WITHIN: Duration = Duration::from_secs(8);
 /// The maximum by which nodes disagree about the time. A grace period is not shortened by less.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Runs that may meet an election or a timeout. Their operator has often left during the grace period.
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -245,13 +246,14 @@ impl<'a> Procedure<'a> {
 
     /// Gives a follower time to end. It shares its grant with this run's release, and the first to end gives that up.
     async fn await_follower(&self, patience: Duration) -> Result<()> {
-        let started = Instant::now();
-        while started.elapsed() < patience
-            && let Some((payouts, now)) = self.payouts().await?
+        let mut poll = Poll::within(patience);
+        while let Some((payouts, now)) = self.payouts().await?
             && may_release(&payouts, now)
             && !payout::unreleased(self.connected, &payouts).await?.is_zero()
         {
-            sleep(LOOK_EVERY).await;
+            if !poll.again().await {
+                break;
+            }
         }
         Ok(())
     }
@@ -265,10 +267,8 @@ impl<'a> Procedure<'a> {
         let end = End { outcome: Outcome::Done, message: String::new(), changes: Vec::new() };
         let step = PayoutStep::Finish { scope: Scope::Release, end };
         payout::request(self.connected, self.build.manifest.build, step, self.reason).await?;
-        let started = Instant::now();
-        while started.elapsed() < patience && self.has_releaser().await? {
-            sleep(LOOK_EVERY).await;
-        }
+        let mut poll = Poll::within(patience);
+        while self.has_releaser().await? && poll.again().await {}
         Ok(())
     }
 
@@ -315,12 +315,13 @@ impl<'a> Procedure<'a> {
         let mut changed = started;
         let mut answered = started;
         let mut last = None;
+        let mut poll = Poll::endless();
         loop {
             let (wait, now) = match look().await {
                 Ok(Some(found)) => found,
                 Ok(None) => return Ok(None),
                 Err(error) if error.is_transient() && answered.elapsed() < patience.min(STALLED_AFTER) => {
-                    sleep(LOOK_EVERY).await;
+                    poll.again().await;
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -345,7 +346,7 @@ impl<'a> Procedure<'a> {
                 Some(earlier) if earlier != wait => self.attendant.tell(Notice::Waiting(&line)),
                 Some(_) => {}
             }
-            sleep(LOOK_EVERY).await;
+            poll.again().await;
         }
     }
 
@@ -355,7 +356,7 @@ impl<'a> Procedure<'a> {
             let event = self.money.active_event().await?;
             if event.accepts_opens(now) {
                 let reopened =
-                    format!("event {} was reopened: repeat the command to close it again", event.event);
+                    format!("event {} was reopened: repeat the command to close it again", title_of(&event));
                 let until_ms = event.opens_until_ms.filter(|_| event.state == EventState::Closed);
                 return Ok(Some((
                     Wait::Grace { until_ms: until_ms.context(ErrorKind::Conflict, reopened)? },

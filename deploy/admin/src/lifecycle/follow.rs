@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ticket::money::Fen;
 use tokio::time::{Instant, sleep};
+use world::poll::Poll;
 
 use super::{Notice, Pending, Procedure};
 use crate::error::{Context, ErrorKind, Result};
@@ -104,6 +105,7 @@ impl<'a> Procedure<'a> {
     /// if there is nothing to follow.
     async fn await_first_slot(&self) -> Result<bool> {
         let mut told = None;
+        let mut poll = Poll::endless();
         let mut push_at = Instant::now() + PUSH_EVERY;
         loop {
             let (event, now) = event::of_build(self.connected, self.build.manifest.build).await?;
@@ -119,7 +121,7 @@ impl<'a> Procedure<'a> {
                 self.step(&format!("waiting for the first slot at {start}; leave this running"));
             }
             self.supply_nodes(&mut push_at).await;
-            sleep(LOOK_EVERY).await;
+            poll.again().await;
         }
     }
 

@@ -21,13 +21,14 @@ use crate::api::history::EventList;
 use crate::api::{Accept, EventOutcome};
 use crate::connection::Connected;
 use crate::doctor;
-use crate::error::{ErrorKind, OpError, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event;
 use crate::event::distribute::Schedule;
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
 use crate::money::release::delay::in_ms;
 use crate::security::agenda::{AgendaStep, PayLimits};
+use crate::text::event_title;
 
 /// The times at which the slots are to run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,11 +66,13 @@ pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
         return Ok(());
     };
     let message = format!(
-        "event {id} has run here before (build {}), and this would hand out a whole budget again: for a new \
+        "event {} has run here before (build {}), and this would hand out a whole budget again: for a new \
          event, change the event's id in the workbook or script",
+        event_title(id, earlier.name.as_deref().unwrap_or_default()),
         earlier.build
     );
-    Err(OpError::new(ErrorKind::Conflict, message))
+    let reason = Reason::EventIdUsed { event: id.to_owned(), build: earlier.build };
+    Err(OpError::new(ErrorKind::Conflict, message).because(reason))
 }
 
 impl<'a> Procedure<'a> {
@@ -116,7 +119,7 @@ impl<'a> Procedure<'a> {
             let message = format!(
                 "{} holds event {}, which has run, and a build runs only once: name a new directory with --build",
                 self.build.path.display(),
-                event.event
+                self.build.title()
             );
             return Err(OpError::new(ErrorKind::Refused, message));
         }

@@ -2,10 +2,13 @@
 
 use payment::payout::settings::Backend;
 use serde::Serialize;
+use ticket::id::BuildId;
 use ticket::money::Fen;
 use world::UnixMs;
 use world::text::grouped;
 
+use crate::advice::{Command, Next};
+use crate::error::Reason;
 use crate::money::payout::{BuildPayouts, unpaid};
 use crate::text::local_time;
 
@@ -35,20 +38,24 @@ pub enum Unpaid {
 }
 
 impl Unpaid {
-    /// Returns the command that moves such money on, or shows it. `DIR` stands for the build directory.
-    pub fn command(self) -> &'static str {
+    /// Returns the command that moves such money on, or shows it.
+    pub fn next(self, build: BuildId) -> Next {
+        Next { build: Some(build), ..self.command() }
+    }
+
+    fn command(self) -> Next {
         match self {
             Unpaid::Payers | Unpaid::Held | Unpaid::Withdrawals | Unpaid::OpenOrders => {
-                "hongbao payout status --stuck --build DIR"
+                Command::PayoutStatus.with(["--stuck"])
             }
-            Unpaid::Paused => "hongbao payout status --build DIR",
-            Unpaid::Export => "hongbao payout export --out orders.xlsx --build DIR",
-            Unpaid::BankAnswer => "hongbao payout import result.xlsx --build DIR",
-            Unpaid::Lapse => "hongbao payout lapse --build DIR",
+            Unpaid::Paused => Command::PayoutStatus.into(),
+            Unpaid::Export => Command::PayoutExport.with(["--out", "orders.xlsx"]),
+            Unpaid::BankAnswer => Command::PayoutImport.with(["result.xlsx"]),
+            Unpaid::Lapse => Command::PayoutLapse.into(),
         }
     }
 
-    /// Returns the words that lead to the [`command`](Unpaid::command).
+    /// Returns the words that lead to the [command](Unpaid::next).
     fn advice(self) -> &'static str {
         match self {
             Unpaid::Payers => "The payers go on. To see what holds them up, run",
@@ -101,13 +108,32 @@ impl Wait {
         }
     }
 
+    /// Returns the reason of a command that stops because of this wait.
+    pub fn reason(&self, build: BuildId) -> Reason {
+        match *self {
+            Wait::Grace { until_ms } => Reason::GracePeriod { build, until_ms: Some(until_ms) },
+            Wait::Queue { .. } => Reason::OpensQueued,
+            Wait::Review { until_ms } => Reason::ReviewPeriod { build, until_ms },
+            Wait::Payouts { unpaid_fen, .. } => Reason::WinnersUnpaid { build, fen: unpaid_fen },
+        }
+    }
+
+    /// Returns the command that ends the wait, or shows its cause; `None` if only time does.
+    pub fn next(&self, build: BuildId) -> Option<Next> {
+        match self {
+            Wait::Grace { .. } | Wait::Review { .. } => None,
+            Wait::Queue { .. } => Some(Command::Status.into()),
+            Wait::Payouts { cause, .. } => Some(cause.next(build)),
+        }
+    }
+
     /// Says what a person can do about it.
     pub fn advice(&self) -> String {
         match self {
             Wait::Grace { .. } => "Wait until then, or shorten that time with --grace.".to_owned(),
             Wait::Queue { .. } => "To see why they are not settled, run `hongbao status`.".to_owned(),
             Wait::Review { .. } => "Wait until then, or shorten that time with --delay.".to_owned(),
-            Wait::Payouts { cause, .. } => format!("{} `{}`.", cause.advice(), cause.command()),
+            Wait::Payouts { cause, .. } => format!("{} `{} --build DIR`.", cause.advice(), cause.command()),
         }
     }
 }

@@ -23,13 +23,14 @@ use world::blocking::off_the_scheduler;
 use world::clock::{Clock, SystemClock};
 use world::disk::Disk;
 
+use crate::advice::{Command, Next};
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::issues::Chunks;
 use crate::money::restored::check_caught_up;
 use crate::money::{Money, gate};
-use crate::text::finish_hint;
+use crate::text::{finish_hint, title_of};
 
 const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive --out FILE`";
 
@@ -110,22 +111,30 @@ impl Refunded {
         check_caught_up(kv, build).await?;
         let record = records::event_of(kv, build).await?.map(|found| found.record);
         match &record {
-            Some(EventRecord { event, state, .. }) => {
-                ErrorKind::Refused.unless(*state == EventState::Ended, || {
-                    let finish = finish_hint(event);
-                    format!("event {event} is {}, not ended: {finish} ends and archives it", state.name())
-                })?;
+            Some(event) if event.state != EventState::Ended => {
+                let finish = finish_hint(&event.event);
+                let state = event.state.name();
+                let message =
+                    format!("event {} is {state}, not ended: {finish} ends and archives it", title_of(event));
+                let error =
+                    OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build });
+                return Err(error.advising(Next::finish(build, &event.event)));
             }
+            Some(_) => {}
             None => {
                 let mark = kv.get(format!("{ENDED_PREFIX}{build}").as_bytes()).await?;
                 mark.context(ErrorKind::NotFound, format_args!("build {build} never ran in this cluster"))?;
             }
         }
         let balances = Balances::read(kv, build).await?;
-        ErrorKind::Refused.unless(balances.batches_open == 0, || {
+        if balances.batches_open > 0 {
             let open = balances.batches_open;
-            format!("{open} orders of build {build} are not refunded: repeat `hongbao refund run` first")
-        })?;
+            let message =
+                format!("{open} orders of build {build} are not refunded: repeat `hongbao refund run` first");
+            return Err(OpError::new(ErrorKind::Refused, message)
+                .because(Reason::EventNotEnded { build })
+                .advising(Command::RefundRun.of(build)));
+        }
         Ok(Refunded { record, balances })
     }
 }

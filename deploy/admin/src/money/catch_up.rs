@@ -33,6 +33,7 @@ use payment::restored::{self, Restored};
 use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
 use world::mutant::{Mutant, armed};
+use world::poll::Poll;
 use world::text::printable;
 
 pub use self::account::{Account, LostWin, UnbookedPurse, UserSum};
@@ -47,16 +48,15 @@ use super::release::{self, Treasury};
 use super::restored::CatchUpStep;
 use super::{Money, deletion};
 use crate::connection::Connected;
-use crate::error::{ErrorKind, OpError, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event::amend::{Reinstate, reinstate};
 use crate::event::distribute::BuildDir;
 use crate::security::journal::End;
 
 /// Time in which every settler sees a change of the event.
 const SEEN_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Looks after which a wait ends. Dead letters, for one, never leave the queue.
-const LOOKS_MAX: u32 = 75;
+/// Time for which a catch-up waits for the queue, and for the nodes to report their version.
+const PATIENCE: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Default)]
 pub struct CatchUpOptions {
@@ -76,6 +76,21 @@ pub struct CatchUpOptions {
 /// something is missing that `options` do not accept. `NotFound` if the build has seen no restore. `Invalid`
 /// for a statement whose payments could be paid again.
 pub fn catch_up<'a>(
+    connected: &'a Connected,
+    treasury: &'a Treasury,
+    options: &'a CatchUpOptions,
+) -> BoxFuture<'a, Result<Account>> {
+    Box::pin(async move {
+        match attempt(connected, treasury, options).await {
+            Err(failure) => {
+                Err(doubts::explain_silence(connected, treasury.build().manifest.build, failure).await)
+            }
+            caught_up => caught_up,
+        }
+    })
+}
+
+fn attempt<'a>(
     connected: &'a Connected,
     treasury: &'a Treasury,
     options: &'a CatchUpOptions,
@@ -256,25 +271,21 @@ impl Run<'_> {
     /// Waits until the opens that the snapshot held in the queue are settled, so that none counts as lost.
     async fn await_queue(&self) {
         let queue = &*self.treasury.money().sources().queue;
-        for _ in 0..LOOKS_MAX {
-            if !self.restored.is_behind() || check_drained(self.kv(), queue, self.id().tag()).await.is_ok() {
+        let mut poll = Poll::within(PATIENCE);
+        while self.restored.is_behind() && check_drained(self.kv(), queue, self.id().tag()).await.is_err() {
+            if !poll.again().await {
+                tracing::warn!(
+                    "opens are still in the queue; until they are settled, the account lists them as lost"
+                );
                 return;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
         }
-        tracing::warn!(
-            "opens are still in the queue; until they are settled, the account lists them as lost"
-        );
     }
 
     /// Gives the nodes of an earlier version's snapshot the time to report that they run this one.
     async fn await_upgrade(&self) -> Result<()> {
-        for _ in 0..LOOKS_MAX {
-            if store::is_upgraded(self.kv()).await? {
-                break;
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+        let mut poll = Poll::within(PATIENCE);
+        while !store::is_upgraded(self.kv()).await? && poll.again().await {}
         Ok(())
     }
 
@@ -400,6 +411,14 @@ impl From<RecoverError> for OpError {
             | RecoverError::Store(StoreError::Unreadable(_)) => ErrorKind::Unverified,
             _ => return OpError::repeatable("catching up", error),
         };
-        OpError::new(kind, printable(&error.to_string())).with_cause(error)
+        let mut failure = OpError::new(kind, printable(&error.to_string()));
+        match error {
+            RecoverError::Revoked(_) | RecoverError::Unanswered { .. } => {
+                failure = failure.because(Reason::RecordsLost)
+            }
+            RecoverError::BackEndDown(_) => failure = failure.because(Reason::BackEndSilent),
+            _ => {}
+        }
+        failure.with_cause(error)
     }
 }

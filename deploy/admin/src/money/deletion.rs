@@ -26,18 +26,17 @@ use ticket::money::Fen;
 use world::mutant::{Mutant, armed};
 use world::{NodeId, UnixMs};
 
+use crate::advice::Command;
 use crate::connection::{Connected, REPORT_WITHIN};
-use crate::error::{ErrorKind, OpError, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::money::archive::{Refunded, check_current};
 use crate::money::{Money, payout};
-use crate::text::local_time;
+use crate::text::{event_title, local_time, title_of};
 
 /// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
 pub const UNRELEASED: &str = "unreleased";
 /// The kind of objection to payments that still count against their users' daily limit.
 pub const DAILY_LIMIT: &str = "daily_limit";
-/// Interval at which a caller who waits asks the nodes.
-pub const ASK_EVERY: Duration = Duration::from_millis(200);
 
 /// The body of `POST /v1/builds/{build}/deletion`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -78,22 +77,30 @@ impl DeleteRequest {
     pub async fn check(&self, kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<Deletable> {
         let summary = self.archive.open()?;
         let Refunded { record, balances } = Refunded::read(kv, build).await?;
+        let event = record.as_ref().map_or_else(|| summary.event.clone(), title_of);
         let is_signed =
             record.is_none_or(|it| (it.signer, it.manifest) == (summary.signer, summary.manifest));
         ErrorKind::Unverified.unless(summary.build == build && is_signed, || {
             format!("the archive was not made from the build directory with which build {build} ended")
         })?;
-        let event = &summary.event;
-        ErrorKind::Refused.unless(balances.unpaid().is_zero(), || {
+        if !balances.unpaid().is_zero() {
             let hint = "see `hongbao payout status`, and archive the event when all is paid or lapsed";
-            format!("event {event} still owes its winners {} yuan: {hint}", balances.unpaid())
-        })?;
-        ErrorKind::Conflict.unless(balances.digest == summary.balances, || {
-            format!("money of event {event} has moved since it was archived: repeat `hongbao event archive --out FILE`")
-        })?;
+            let message = format!("event {event} still owes its winners {} yuan: {hint}", balances.unpaid());
+            return Err(OpError::new(ErrorKind::Refused, message)
+                .because(Reason::WinnersUnpaid { build, fen: balances.unpaid() })
+                .advising(Command::PayoutStatus.of(build)));
+        }
+        if balances.digest != summary.balances {
+            let message = format!(
+                "money of event {event} has moved since it was archived: repeat `hongbao event archive --out FILE`"
+            );
+            return Err(OpError::new(ErrorKind::Conflict, message)
+                .because(Reason::ArchiveOutdated { build })
+                .advising(Command::EventArchive.of(build)));
+        }
         let unreleased = balances.unreleased();
         if !unreleased.is_zero() {
-            self.check_unreleased(kv, &summary, unreleased, now).await?;
+            self.check_unreleased(kv, &summary, &event, unreleased, now).await?;
         }
         let open: Vec<&str> =
             summary.findings.iter().filter(|kind| !self.accept.contains(*kind)).map(String::as_str).collect();
@@ -104,19 +111,29 @@ impl DeleteRequest {
                 open.join(" --accept ")
             )
         })?;
-        check_no_leak(kv, &summary).await?;
+        check_no_leak(kv, &summary, &event).await?;
         Ok(Deletable { summary, unreleased })
     }
 
-    async fn check_unreleased(&self, kv: &dyn Kv, summary: &Summary, fen: Fen, now: UnixMs) -> Result<()> {
-        let event = &summary.event;
-        ErrorKind::Refused.unless(self.accept.contains(UNRELEASED), || {
-            format!(
+    async fn check_unreleased(
+        &self,
+        kv: &dyn Kv,
+        summary: &Summary,
+        event: &str,
+        fen: Fen,
+        now: UnixMs,
+    ) -> Result<()> {
+        let build = summary.build;
+        if !self.accept.contains(UNRELEASED) {
+            let message = format!(
                 "{fen} yuan of event {event} were credited but never released for payment: pay them with \
                  `hongbao reconcile run --release`. If the winners were paid in another way, add --accept \
                  {UNRELEASED} and your reason as --reason"
-            )
-        })?;
+            );
+            return Err(OpError::new(ErrorKind::Refused, message)
+                .because(Reason::CreditsUnreleased { build, fen })
+                .advising(Command::ReconcileRun.of(build).with(["--release"])));
+        }
         let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
         let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);
         ErrorKind::Refused.unless(grants.all(|grant| grant.until_ms < now), || {
@@ -126,16 +143,14 @@ impl DeleteRequest {
 }
 
 /// Keeps the active event while it has a revoked node, because the next activation warns of that node's key.
-async fn check_no_leak(kv: &dyn Kv, summary: &Summary) -> Result<()> {
+async fn check_no_leak(kv: &dyn Kv, summary: &Summary, event: &str) -> Result<()> {
     let is_active = records::event(kv).await?.is_some_and(|active| active.record.build == summary.build);
     let keys = records::get::<KeyList>(kv, &key_list_key(summary.build)).await?;
     let must_stay = is_active && keys.is_some_and(|keys| !keys.record.nodes.is_empty());
     if must_stay {
         let why = "the next activation checks that its history.key was replaced";
-        let message = format!(
-            "a node was revoked in event {}, and {why}: activate the next event first",
-            summary.event
-        );
+        let message =
+            format!("a node was revoked in event {event}, and {why}: activate the next event first");
         return Err(OpError::new(ErrorKind::Refused, message));
     }
     Ok(())
@@ -153,31 +168,31 @@ async fn check_none_paid_today(money: &Money, connected: &Connected) -> Result<(
     let mut purses = Purses::new(&*money.sources().kv, manifest.build);
     let unread = |error| OpError::repeatable("reading the purses", error);
     while let Some(page) = purses.next_page().await.map_err(unread)? {
-        ErrorKind::Refused.unless(page.iter().all(|purse| paid_today(purse, now) == 0), || {
-            format!(
+        if page.iter().any(|purse| paid_today(purse, now) > 0) {
+            let message = format!(
                 "event {} has paid winners today, and deleting it takes those payments out of their daily limit \
                  of {limit} yuan. Other events could then pay them too much, also closed ones that still owe \
                  money: repeat the command after {}. To take that risk, add --accept {DAILY_LIMIT} and your \
                  reason as --reason",
-                manifest.event,
+                event_title(&manifest.event, report.names.get(&manifest.build).unwrap_or(&manifest.event)),
                 local_time(next_midnight(now), &manifest.timezone)
-            )
-        })?;
+            );
+            return Err(OpError::new(ErrorKind::Refused, message)
+                .because(Reason::PaidToday { build: manifest.build, until_ms: next_midnight(now) }));
+        }
     }
     Ok(())
 }
 
 /// Refuses a build whose event was deleted.
 pub async fn check_kept(kv: &dyn Kv, build: BuildId) -> Result<()> {
-    let deleted = deletion::read(kv, build).await?;
-    let event = deleted.map(|deleted| deleted.record.event);
-    ErrorKind::Refused.unless(event.is_none(), || {
-        format!(
-            "event {} (build {build}) was deleted: `hongbao event archive --help` names the commands \
-             that read it with --archive. For a new event, build the plan again",
-            event.unwrap_or_default()
-        )
-    })
+    let Some(deleted) = deletion::read(kv, build).await? else { return Ok(()) };
+    let message = format!(
+        "event {} (build {build}) was deleted: `hongbao event archive --help` names the commands that read it with \
+         --archive. For a new event, build the plan again",
+        deleted.record.event
+    );
+    Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventDeleted { build }))
 }
 
 fn path(build: BuildId) -> String {

@@ -10,11 +10,9 @@ use payment::reconcile::{FindingKind, Report};
 use ticket::money::{Fen, Tally, yuan};
 use world::text::grouped;
 
-use crate::error::{ErrorKind, OpError};
-
-/// The words around the sum of explained packets. Nodes of other versions read them, so they must not change.
-const EXPLAINED_PREFIX: &str = "up to ";
-const EXPLAINED_SUFFIX: &str = " yuan that killed nodes could not journal";
+use crate::advice::Command;
+use crate::error::{ErrorKind, OpError, Reason};
+use crate::security::accepted::{Accepted, AcceptedFinding};
 
 /// The reason why no money may move by a report.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,6 +67,15 @@ impl Gap {
         (unexplained.count > 0).then_some(Gap::Unjournalled(unexplained))
     }
 
+    fn reason(&self) -> Reason {
+        match self {
+            Gap::Queued => Reason::OpensQueued,
+            Gap::DeadLetters(count) => Reason::DeadLetters { count: *count },
+            Gap::MissingJournals(journals) => Reason::MissingJournals { journals: journals.clone() },
+            Gap::Unjournalled(packets) => Reason::Unjournalled { count: packets.count, fen: packets.fen },
+        }
+    }
+
     /// Returns the narrowest kind that accepts this gap.
     pub fn kind(&self) -> FindingKind {
         match self {
@@ -80,11 +87,21 @@ impl Gap {
 
 impl From<Objection> for OpError {
     fn from(objection: Objection) -> OpError {
-        let kind = match objection {
-            Objection::Mismatches(_) => ErrorKind::Unverified,
-            Objection::Gap(_) => ErrorKind::Unavailable,
-        };
-        OpError::from_cause(kind, objection)
+        match &objection {
+            Objection::Mismatches(counts) => {
+                let findings = counts.iter().map(|(kind, count)| (kind.to_string(), *count)).collect();
+                OpError::from_cause(ErrorKind::Unverified, objection).because(Reason::Mismatches { findings })
+            }
+            Objection::Gap(gap @ Gap::DeadLetters(_)) => {
+                let reason = gap.reason();
+                let next = Command::QueuePeek.with(["--dead"]);
+                OpError::from_cause(ErrorKind::Unavailable, objection).because(reason).advising(next)
+            }
+            Objection::Gap(gap) => {
+                let reason = gap.reason();
+                OpError::from_cause(ErrorKind::Unavailable, objection).because(reason)
+            }
+        }
     }
 }
 
@@ -116,34 +133,24 @@ pub fn kinds_found(report: &Report) -> Vec<FindingKind> {
 
 /// Lists a report's findings and explained packets for the second treasurer. The counts are included, so that
 /// an approval does not cover later findings.
-pub(super) fn findings_to_approve(report: &Report) -> Vec<String> {
-    let with_count = |kind: FindingKind| match kind {
-        FindingKind::Incomplete => kind.to_string(),
-        FindingKind::Unjournalled => format!("{kind} {}", report.unexplained().count),
-        _ => format!("{kind} {}", report.mismatches[&kind]),
+pub(super) fn findings_to_approve(report: &Report) -> Accepted {
+    let with_count = |kind: FindingKind| {
+        let count = match kind {
+            FindingKind::Incomplete => None,
+            FindingKind::Unjournalled => Some(report.unexplained().count),
+            _ => Some(report.mismatches[&kind]),
+        };
+        AcceptedFinding { kind: kind.to_string(), count }
     };
-    let mut findings: Vec<String> = kinds_found(report).into_iter().map(with_count).collect();
-    if !report.explained.is_empty() {
-        findings.push(explained_up_to(report.explained.total.fen.get()));
-    }
-    findings
+    let findings = kinds_found(report).into_iter().map(with_count);
+    let explained = (!report.explained.is_empty()).then_some(report.explained.total.fen);
+    Accepted::new(findings.collect(), explained)
 }
 
 /// Lists what a follower with this ceiling goes on after, for the second treasurer.
-pub(super) fn findings_to_follow(accepted: &[FindingKind], ceiling: Fen) -> Vec<String> {
-    let mut findings: Vec<String> = accepted.iter().map(ToString::to_string).collect();
-    findings.push(explained_up_to(explained_max(ceiling).get()));
-    findings
-}
-
-fn explained_up_to(fen: u64) -> String {
-    format!("{EXPLAINED_PREFIX}{}{EXPLAINED_SUFFIX}", yuan(fen))
-}
-
-/// Returns the sum in a request's line about explained packets; `None` if the line is an accepted finding.
-pub fn explained_sum(line: &str) -> Option<Fen> {
-    let sum = line.strip_prefix(EXPLAINED_PREFIX)?.strip_suffix(EXPLAINED_SUFFIX)?;
-    Fen::parse_yuan(&sum.replace(',', "")).ok()
+pub(super) fn findings_to_follow(accepted: &[FindingKind], ceiling: Fen) -> Accepted {
+    let findings = accepted.iter().map(|kind| AcceptedFinding { kind: kind.to_string(), count: None });
+    Accepted::new(findings.collect(), Some(explained_max(ceiling)))
 }
 
 fn list(mismatches: &BTreeMap<FindingKind, u64>) -> String {
@@ -200,7 +207,7 @@ mod tests {
         let mut report = Report { unjournalled: LOST, ..clean() };
         report.explained.total = LOST;
         assert_eq!(check(&report, &[]), Ok(()));
-        assert_eq!(findings_to_approve(&report), ["up to 1.20 yuan that killed nodes could not journal"]);
+        assert_eq!(findings_to_approve(&report), Accepted::new(Vec::new(), Some(Fen::new(120))));
         report.unjournalled.accumulate(Tally { count: 2, fen: Fen::new(7) });
         assert_refused(&report, &[], ErrorKind::Unavailable, "2 packets of 0.07 yuan");
     }
@@ -209,7 +216,10 @@ mod tests {
     fn a_followers_approval_names_the_largest_sum_without_a_journal() {
         for (ceiling_yuan, largest) in [(100, "100.00"), (50_000, "2,000.00"), (1_000_000, "10,000.00")] {
             let named = format!("up to {largest} yuan that killed nodes could not journal");
-            assert_eq!(findings_to_follow(&[Row], Fen::new(100 * ceiling_yuan)), ["row", named.as_str()]);
+            assert_eq!(
+                findings_to_follow(&[Row], Fen::new(100 * ceiling_yuan)).lines(),
+                ["row", named.as_str()]
+            );
         }
     }
 
@@ -239,7 +249,7 @@ mod tests {
     fn an_approval_names_every_finding_with_its_count() {
         let report = Report { complete: false, unjournalled: LOST, ..mismatched() };
         assert_eq!(
-            findings_to_approve(&report),
+            findings_to_approve(&report).lines(),
             ["over_limit 2000", "row 1", "unjournalled 3", "incomplete"]
         );
     }

@@ -42,6 +42,7 @@ use crate::api::activity::Balances;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, Result};
 use crate::http::json_body;
+use crate::security::accepted::Accepted;
 use crate::security::journal::End;
 use crate::text::event_title;
 
@@ -59,7 +60,7 @@ pub enum PayoutStep {
         /// End of a grant for `--follow`. Without it, the grant is for one run.
         until_ms: Option<UnixMs>,
         /// Findings that the treasurer accepts.
-        accept: Vec<String>,
+        accept: Accepted,
     },
     /// Asks for a grant to make these orders for a file.
     Export(Tally),

@@ -13,21 +13,22 @@ use ticket::control::{EventRecord, EventState};
 use ticket::money::Fen;
 use tokio::time::Instant;
 use world::UnixMs;
+use world::poll::Poll;
 
 use super::restored::check_caught_up;
 use super::{Money, balance_change};
+use crate::advice::{Command, Next};
 use crate::api::{EventRequest, NodeReport, Step};
 use crate::config::Node;
 use crate::connection::{Connected, REPORT_WITHIN};
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::event;
 use crate::security::journal::End;
 use crate::security::people::MoneyStep;
-use crate::text::{finish_hint, local_time};
+use crate::text::{finish_hint, local_time, title_of};
 
 /// After this long no opener acts on what it knew: its view is too old, and its last open has ended.
 const OPENERS_STALE_AFTER: Duration = Duration::from_millis(STALE_MS_MAX + 10_000);
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 pub struct RefundOutcome {
     pub refunded_fen: u64,
@@ -78,12 +79,15 @@ impl Money {
         self.outlook().await?;
         let owners =
             forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
-        ErrorKind::Refused.unless(owners == 0, || {
-            format!(
+        if owners > 0 {
+            let message = format!(
                 "{owners} stolen packets have not been credited to their rightful winners: run \
                  `hongbao reconcile run --credit` first"
-            )
-        })
+            );
+            return Err(OpError::new(ErrorKind::Refused, message)
+                .advising(Command::ReconcileRun.of(event.build).with(["--credit"])));
+        }
+        Ok(())
     }
 
     /// Ends the closed event, waits until no opener acknowledges opens, and refunds every batch's remainder.
@@ -143,27 +147,33 @@ pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
              1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
              2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
              3. Repeat `hongbao refund run`.",
-            event.event
+            title_of(event)
         );
-        return Err(OpError::new(ErrorKind::Refused, message));
+        let reason = Reason::GracePeriod { build: event.build, until_ms: event.opens_until_ms };
+        let error = OpError::new(ErrorKind::Refused, message).because(reason);
+        return Err(error.advising(Next::finish(event.build, &event.event)));
     }
     Ok(())
 }
 
 /// Refuses to refund an event that is open or paused, and lists the missing steps in their order.
 fn check_closed(event: &EventRecord) -> Result<()> {
-    ErrorKind::Refused.unless(matches!(event.state, EventState::Closed | EventState::Ended), || {
+    if !matches!(event.state, EventState::Closed | EventState::Ended) {
         let finish = finish_hint(&event.event);
-        format!(
+        let message = format!(
             "event {} is {}, and only a closed event can be refunded.\n\
              Run {finish}, or do these steps in order:\n\
              1. Close it with `hongbao deploy close`, and wait for its grace period to end.\n\
              2. Credit its pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
              3. Repeat `hongbao refund run`.",
-            event.event,
+            title_of(event),
             event.state.name()
-        )
-    })
+        );
+        return Err(OpError::new(ErrorKind::Refused, message)
+            .because(Reason::EventRunning { build: event.build })
+            .advising(Next::finish(event.build, &event.event)));
+    }
+    Ok(())
 }
 
 /// Gives the error of a refund or a statement its kind.
@@ -178,7 +188,7 @@ pub fn refund_error(error: RefundError) -> OpError {
 /// Waits until no node acknowledges opens of an ended event: each says so itself, and one that does not
 /// answer has nothing left to act on after [`OPENERS_STALE_AFTER`].
 async fn await_openers(connected: &Connected, ended: &EventRecord) {
-    let started = Instant::now();
+    let mut poll = Poll::within(OPENERS_STALE_AFTER);
     let mut waiting: Vec<Node> = connected.cluster.nodes.clone();
     let mut told = false;
     loop {
@@ -188,15 +198,14 @@ async fn await_openers(connected: &Connected, ended: &EventRecord) {
             let seen = report.is_ok_and(has_seen);
             waiting.retain(|node| !seen || node.id != id);
         }
-        if waiting.is_empty() || started.elapsed() >= OPENERS_STALE_AFTER {
+        if waiting.is_empty() || !poll.again().await {
             return;
         }
-        if !told && started.elapsed() >= REPORT_WITHIN {
+        if !told && poll.elapsed() >= REPORT_WITHIN {
             let nodes: Vec<String> = waiting.iter().map(|node| node.id.to_string()).collect();
             let most = OPENERS_STALE_AFTER.as_secs();
             tracing::warn!("{} may still accept opens; waiting up to {most} s", nodes.join(", "));
             told = true;
         }
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
     }
 }

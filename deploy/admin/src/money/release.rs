@@ -49,8 +49,9 @@ use crate::event::distribute::BuildDir;
 use crate::money::payout::{self, PayoutStep};
 use crate::money::users::UserIds;
 use crate::money::{Money, gate};
+use crate::security::accepted::Accepted;
 use crate::security::journal::End;
-use crate::text::local_time;
+use crate::text::{local_time, title_of};
 
 /// The kinds of findings after which a follower can go on.
 const ACCEPTABLE_WHILE_FOLLOWING: [FindingKind; 4] =
@@ -104,7 +105,7 @@ struct Request {
     terms: Terms,
     ceiling: Fen,
     until: Option<UnixMs>,
-    accept: Vec<String>,
+    accept: Accepted,
 }
 
 /// A treasurer's machine, which has the build directory and its keys.
@@ -325,7 +326,7 @@ impl Treasury {
             }
             None => {
                 let fix = "release its packets with `hongbao reconcile run --release`";
-                (ErrorKind::Refused, format!("the tickets of event {} have expired: {fix}", event.event))
+                (ErrorKind::Refused, format!("the tickets of event {} have expired: {fix}", title_of(&event)))
             }
         };
         kind.unless(self.now() < until, || message)?;
@@ -365,8 +366,12 @@ impl Treasury {
     async fn obtain_grant(&self, connected: &Connected, request: Request, reason: &str) -> Result<()> {
         let Request { terms, ceiling, until, accept } = request;
         let asked = terms.sign(&self.key()?);
-        let step = PayoutStep::Release { terms: Box::new(asked.clone()), ceiling, until_ms: until, accept };
-        let mandate = payout::request(connected, self.build.manifest.build, step, reason).await;
+        let ask = |accept| {
+            let step =
+                PayoutStep::Release { terms: Box::new(asked.clone()), ceiling, until_ms: until, accept };
+            payout::request(connected, self.build.manifest.build, step, reason)
+        };
+        let mandate = accept.send(ask).await;
         let mandate = mandate.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
         self.terms.pin(asked)?;
         self.terms.in_force(Some(mandate.signed)).map(drop)

@@ -6,13 +6,15 @@
 
 use std::collections::BTreeSet;
 
+use access::records;
 use kvsvr::api::Kv;
 use payment::restored::{self, Restored};
 use serde::{Deserialize, Serialize};
 use ticket::id::{BuildId, SlotNo};
 
-use crate::error::{ErrorKind, OpError, Result};
-use crate::text::rfc3339;
+use crate::advice::Command;
+use crate::error::{ErrorKind, OpError, Reason, Result};
+use crate::text::{rfc3339, title_of};
 
 /// The body of `POST /v1/builds/BUILD/catch-up`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,29 +37,34 @@ pub enum CatchUpStep {
 
 /// Refuses to move the money of a build that has not caught up since a restore.
 pub async fn check_caught_up(kv: &dyn Kv, build: BuildId) -> Result<()> {
-    let behind = restored::read(kv, build).await?.filter(Restored::is_behind);
-    behind.map_or(Ok(()), |behind| Err(refusal(&behind)))
+    match restored::read(kv, build).await?.filter(Restored::is_behind) {
+        Some(behind) => Err(refusal(kv, &behind).await),
+        None => Ok(()),
+    }
 }
 
 /// Refuses to resume an event that a restore still holds.
 pub async fn check_may_resume(kv: &dyn Kv, build: BuildId) -> Result<()> {
-    let held = restored::read(kv, build).await?.filter(Restored::holds_event);
-    held.map_or(Ok(()), |held| Err(refusal(&held)))
+    match restored::read(kv, build).await?.filter(Restored::holds_event) {
+        Some(stopped) => Err(refusal(kv, &stopped).await),
+        None => Ok(()),
+    }
 }
 
-fn refusal(restored: &Restored) -> OpError {
-    let Restored { event, build, saved_ms, .. } = restored;
-    let saved = rfc3339(*saved_ms);
-    let rest = match restored.is_behind() {
-        true => {
-            "lacks what happened since: run `hongbao money catch-up --build DIR` with its newest directory"
-        }
-        false => {
-            "may have been amended since, so its later slots could promise money twice: close the event, or run \
-             `hongbao money catch-up --build DIR --newest` with the plan that was last in force"
-        }
-    };
-    let message =
-        format!("event {event} (build {build}) was restored from the snapshot of {saved}, and {rest}");
-    OpError::new(ErrorKind::Refused, message)
+async fn refusal(kv: &dyn Kv, restored: &Restored) -> OpError {
+    let build = restored.build;
+    let record = records::event_of(kv, build).await.ok().flatten();
+    let event = record.map_or_else(|| restored.event.clone(), |found| title_of(&found.record));
+    let saved = rfc3339(restored.saved_ms);
+    let what = format!("event {event} (build {build}) was restored from the snapshot of {saved}");
+    if restored.is_behind() {
+        let fix = "run `hongbao money catch-up --build DIR` with its newest directory";
+        let error = OpError::new(ErrorKind::Refused, format!("{what}, and lacks what happened since: {fix}"));
+        return error.because(Reason::Behind { build }).advising(Command::MoneyCatchUp.of(build));
+    }
+    let message = format!(
+        "{what}, and may have been amended since, so its later slots could promise money twice: close the event, or \
+         run `hongbao money catch-up --build DIR --newest` with the plan that was last in force"
+    );
+    OpError::new(ErrorKind::Refused, message).because(Reason::PlanInDoubt { build })
 }

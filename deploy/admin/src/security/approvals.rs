@@ -1,20 +1,16 @@
 //! Finds requests for approval by their ids, and waits for a treasurer's answer.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use world::poll::Poll;
 use world::text::printable;
 
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::security::people::{Approval, ApprovalState, Declined};
 
-/// The words before a request's id in a refusal. Nodes of every version write them.
-pub const APPROVE_HINT: &str = "Ask one to run `hongbao approve ";
-
 const ABBREVIATION_DIGITS_MIN: usize = 4;
-const ASK_EVERY: Duration = Duration::from_millis(500);
 
 /// Body of `POST /v1/approvals/{id}/decline`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -48,17 +44,16 @@ pub fn find(mut requests: BTreeMap<String, Approval>, digits: &str) -> Result<(S
 
 /// Returns the id of the request for which a refusal waits; `None` for any other error.
 pub fn awaited(error: &OpError) -> Option<&str> {
-    if error.kind != ErrorKind::Refused {
-        return None;
+    match error.reason()? {
+        Reason::AwaitsApproval { request } => Some(request),
+        _ => None,
     }
-    // The last mention is the node's own: sponsors' names and other people's words come before it.
-    let (_, rest) = error.message.rsplit_once(APPROVE_HINT)?;
-    rest.split_once('`').map(|(id, _)| id)
 }
 
 /// Waits until a request is approved, and returns the approver. It waits out failures of the cluster. `Refused`
 /// if the request is declined or expires.
 pub async fn wait(connected: &Connected, id: &str) -> Result<String> {
+    let mut poll = Poll::endless();
     loop {
         match list(connected).await {
             Ok(requests) => {
@@ -71,16 +66,21 @@ pub async fn wait(connected: &Connected, id: &str) -> Result<String> {
             }
             Err(error) => return Err(error),
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        poll.again().await;
     }
 }
 
 fn approver(request: Option<&Approval>) -> Result<Option<String>> {
     let request = request.filter(|request| request.state != ApprovalState::Obsolete);
-    let request =
-        request.context(ErrorKind::Refused, "the request has expired: repeat the command to ask again")?;
+    let Some(request) = request else {
+        let message = "the request has expired: repeat the command to ask again";
+        return Err(OpError::new(ErrorKind::Refused, message).because(Reason::RequestExpired));
+    };
     match &request.declined {
-        Some(declined) => Err(OpError::new(ErrorKind::Refused, describe_decline(declined))),
+        Some(declined) => {
+            let reason = Reason::RequestDeclined { by: declined.by.clone() };
+            Err(OpError::new(ErrorKind::Refused, describe_decline(declined)).because(reason))
+        }
         None => Ok(request.approved_by.clone()),
     }
 }
@@ -90,13 +90,14 @@ pub fn describe_decline(Declined { by, reason }: &Declined) -> String {
     if reason.is_empty() {
         return format!("{by} declined the request");
     }
-    // Without backticks, a reason cannot pass for the node's hint.
+    // Without backticks, a reason cannot pass for a suggested command.
     format!("{by} declined the request: {}", printable(reason).replace('`', "'"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::older::APPROVE_HINT;
 
     #[test]
     fn an_abbreviation_must_name_one_request() {

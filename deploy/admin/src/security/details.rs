@@ -8,6 +8,8 @@ use ticket::id::BuildId;
 use ticket::money::Fen;
 use world::UnixMs;
 
+use crate::text::name_suffix;
+
 /// The figures of one request. The node reads event, sponsors and changes from the signed manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -41,6 +43,20 @@ pub struct EventName {
     pub name: String,
     pub build: BuildId,
     pub timezone: String,
+}
+
+impl EventName {
+    /// Puts the name after the first id of this event, or else of its build.
+    pub(super) fn insert_into(&self, sentence: &str) -> String {
+        let name = name_suffix(&self.id, &self.name);
+        let ends = [format!("event {}", self.id), self.build.to_string()]
+            .map(|id| Some(sentence.find(&id)? + id.len()));
+        let mut named = sentence.to_owned();
+        if let Some(end) = ends.into_iter().flatten().next() {
+            named.insert_str(end, &name);
+        }
+        named
+    }
 }
 
 /// The packets and money that one sponsor has funded.

@@ -178,6 +178,13 @@ pub struct Act {
     pub end: End,
 }
 
+impl Act {
+    /// Returns the id or code of the sponsor whom the command stops or resumes.
+    pub fn sponsor(&self) -> Option<String> {
+        action::sponsor(&self.command.request)
+    }
+}
+
 tokio::task_local! {
     static CHANGES: RefCell<Vec<String>>;
 }

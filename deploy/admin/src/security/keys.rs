@@ -98,7 +98,7 @@ pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysReque
 
 fn contended() -> OpError {
     let message = "another command changed the key list at the same time: check the list and try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 /// Formats data keys and nodes as operators type them: `3 7 a1`.

@@ -17,6 +17,7 @@ use world::subject::PersonRole;
 
 use crate::api::Stake;
 use crate::error::{Context, ErrorKind, Result};
+use crate::security::accepted::Accepted;
 use crate::security::agenda::Agenda;
 use crate::security::details::Details;
 use crate::security::journal::End;
@@ -153,6 +154,12 @@ impl Approval {
         }
     }
 
+    /// Puts the name of the request's event into its `sentence`, which has only ids because it must not change.
+    pub fn with_event_name(&self, sentence: &str) -> String {
+        let event = self.details.as_ref().and_then(|details| details.event.as_ref());
+        event.map_or_else(|| sentence.to_owned(), |event| event.insert_into(sentence))
+    }
+
     /// Returns true if these dead letters may be purged under this approval.
     pub fn covers(&self, partition: u32, seqs: &[u64]) -> bool {
         let approved = self.letters.get(&partition).filter(|_| self.state == ApprovalState::InUse);
@@ -165,7 +172,7 @@ impl Approval {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum MoneyStep {
     /// Pending packets are about to be credited, despite these findings.
-    Credit { accept: Vec<String>, pending: Stake },
+    Credit { accept: Accepted, pending: Stake },
     /// Outcome of crediting.
     Credited(End),
     /// Outcome of a refund.

@@ -316,7 +316,7 @@ pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs)
 
 fn contended() -> OpError {
     let message = "another command changed the list of revoked certificates at the same time: try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 #[cfg(test)]

@@ -9,9 +9,10 @@ pub mod recover;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::advice;
 use admin::api::EventOutcome;
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::event::amend::{self, AmendRequest, Reinstate};
 use admin::event::copies;
 use admin::event::distribute::BuildDir;
@@ -23,6 +24,7 @@ use shell::options::{Place, Why, newest, suggest_newest};
 use shell::output::{Format, print};
 use shell::planner::RequestedChanges;
 use shell::{instant, planner};
+use ticket::amendment::Edition;
 use ticket::control::EventRecord;
 use ticket::money::yuan;
 use world::disk::RealDisk;
@@ -273,12 +275,14 @@ async fn reinstate(connected: &Connected, build: &BuildDir, consent: &Consent) -
 
 /// Names the missing step if the nodes answer that they lack the amendment.
 fn explain(failure: OpError, build: &BuildDir) -> OpError {
-    let lacks_it = failure.message.contains(&format!("no secrets of build {}", build.manifest.edition()));
+    let Edition { build: id, amendment } = build.manifest.edition();
+    let lacks_it = failure.reason() == Some(&Reason::NotPushed { build: id, amendment });
     if failure.kind != ErrorKind::Unavailable || !lacks_it {
         return failure;
     }
     let cure = format!("run `hongbao deploy push --build {}` first", quoted(&build.path));
-    OpError::new(ErrorKind::Refused, format!("the nodes do not have this amendment yet: {cure}"))
+    let message = format!("the nodes do not have this amendment yet: {cure}");
+    failure.with_kind(ErrorKind::Refused).with_message(message).advising(advice::Command::DeployPush.of(id))
 }
 
 fn show_request(build: &BuildDir, undo: bool) -> String {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::money::deletion::{self, ASK_EVERY, CheckedDeletion, DAILY_LIMIT, Progress, UNRELEASED};
+use admin::money::deletion::{self, CheckedDeletion, DAILY_LIMIT, Progress, UNRELEASED};
 use admin::money::{Money, archive};
 use admin::text::event_title;
 use clap::builder::PossibleValuesParser;
@@ -25,6 +25,7 @@ use ticket::sign::VerifyingKey;
 use tokio::time::Instant;
 use world::NodeId;
 use world::disk::RealDisk;
+use world::poll::Poll;
 use world::text::{grouped, printable};
 
 use super::dry_run;
@@ -215,15 +216,14 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
 }
 
 async fn await_nodes(connected: &Connected, build: BuildId, patience: Duration) -> Progress {
-    let started = Instant::now();
+    let mut poll = Poll::within(patience);
     let meter = Meter::lines();
     loop {
         let progress = Progress::read(connected, build).await;
-        if progress.is_done() || patience <= started.elapsed() {
+        if progress.is_done() || !poll.again().await {
             return progress;
         }
         meter.show(|| format!("waiting for the nodes{}", nodes_lines(&progress)));
-        tokio::time::sleep(ASK_EVERY).await;
     }
 }
 

@@ -113,8 +113,9 @@ async fn joined(target: &Target, export: Option<&Path>) -> Result<Vec<String>> {
 }
 
 /// Returns a command's action and its changes as people see them, with names and codes.
-fn described(Act { action, end, .. }: &Act) -> [String; 2] {
-    let codes = SponsorCodes::in_action(action);
+fn described(act: &Act) -> [String; 2] {
+    let Act { action, end, .. } = act;
+    let codes = SponsorCodes::of_one(act.sponsor());
     let changes: Vec<String> = end.changes.iter().map(|change| codes.apply(change)).collect();
     let changes = if changes.is_empty() { end.message.clone() } else { changes.join("\n") };
     [names::show(action), names::show(&changes)]

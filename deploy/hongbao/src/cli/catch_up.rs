@@ -24,7 +24,6 @@ use payment::reconcile::statement::Statement;
 use payment::restored::{self, Restored};
 use serde_json::json;
 use shell::hint::quoted;
-use shell::names;
 use shell::options::Place;
 use shell::output::{Format, confirm, print, table};
 use shell::progress;
@@ -94,8 +93,8 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
     ids.add_to(&mut found);
     found["dry_run"] = json!(args.dry_run);
     print(format, &found, |_| match args.dry_run && account.restored.is_some() {
-        true => names::show(&outlook(&account)),
-        false => names::show(&show(&account, &ids, &build.manifest.timezone)),
+        true => outlook(&account),
+        false => show(&account, &ids, &build),
     })?;
     if account.restored.is_none() {
         let message = format!(
@@ -198,12 +197,13 @@ fn outlook(account: &Account) -> String {
     )
 }
 
-fn show(account: &Account, ids: &UserIds, zone: &str) -> String {
+fn show(account: &Account, ids: &UserIds, build: &BuildDir) -> String {
+    let zone = &build.manifest.timezone;
     let Some(restored) = &account.restored else { return losses(account, ids, zone) };
     let Sums { released, owed, sending, paid, lapsed, .. } = account.sums;
     let saved = local_time(restored.saved_ms, zone);
     let parts = [
-        format!("Event {} has caught up from the snapshot of {saved}.", account.event),
+        format!("Event {} has caught up from the snapshot of {saved}.", build.title()),
         format!(
             "Recovered by this run:\n  {}",
             [plan_changes(account), account.changes()].concat().join("\n  ")

@@ -13,8 +13,10 @@ use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::copies::{self, NodeCopies};
 use admin::event::distribute::BuildDir;
+use admin::event::names::event_name;
 use admin::lifecycle::launch::Timing;
 use admin::money::Money;
+use admin::text::event_title;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use shell::instant;
@@ -180,7 +182,8 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
                     connected.get(&format!("/v1/builds/{}/roster", event.edition())).await?
                 }
             };
-            show_copies(&roster, &copies::ask(&connected, &roster).await, format)
+            let name = event_name(&connected, Some(roster.build)).await.unwrap_or_default();
+            show_copies(&roster, &name, &copies::ask(&connected, &roster).await, format)
         }
     }
 }
@@ -196,7 +199,7 @@ async fn push(connected: &Connected, named: &BuildDir, format: Format) -> Result
     let build = successor.as_ref().unwrap_or(named);
     let show = progress::of_push(connected.cluster.nodes.len());
     let pushed = build.push_showing(connected, &show).await?;
-    show_copies(&build.roster, &pushed, format)?;
+    show_copies(&build.roster, &build.name(), &pushed, format)?;
     // An amendment's amounts need its approval, so `deploy amend` loads them.
     if named.manifest.amendments.is_empty() {
         instant::load(&money, named).await?;
@@ -363,12 +366,12 @@ async fn activate(
 }
 
 /// Prints what the nodes hold, and warns of what is missing. Fails if a file has fewer than two copies.
-fn show_copies(roster: &Roster, copies: &[NodeCopies], format: Format) -> Result<()> {
+fn show_copies(roster: &Roster, name: &str, copies: &[NodeCopies], format: Format) -> Result<()> {
     print(format, &copies, |copies| {
         let rows = copies.iter().map(|NodeCopies { node, expected, verified, .. }| {
             [node.to_string(), expected.to_string(), verified.to_string()]
         });
-        let title = shell::names::show(&format!("event {} (build {})", roster.event, roster.build));
+        let title = format!("event {} (build {})", event_title(&roster.event, name), roster.build);
         format!("{title}\n{}", table(&["node", "files expected", "verified"], rows))
     })?;
     let warnings = copies::judge(copies, roster)?;

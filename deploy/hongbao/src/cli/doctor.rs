@@ -12,9 +12,9 @@ use admin::error::Result;
 use admin::event::distribute::BuildDir;
 use clap::Args;
 use serde_json::json;
+use shell::hint;
 use shell::options::{Target, newest};
 use shell::output::{Format, columns, print};
-use shell::{hint, names};
 use world::Clock;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
@@ -64,21 +64,13 @@ pub(super) fn print_complaints(checks: &Checks) {
     print_skipped(checks);
     for line @ Line { check, verdict, .. } in &checks.lines {
         let label = if *verdict == Verdict::Warn { "warning: " } else { "" };
-        eprintln!("hongbao: {label}{check}: {}", printable(&named_detail(line)));
+        eprintln!("hongbao: {label}{check}: {}", printable(&line.detail.clone()));
     }
 }
 
 fn print_skipped(checks: &Checks) {
     for error in &checks.skipped {
         eprintln!("hongbao: {error}");
-    }
-}
-
-/// Returns the detail with events' names.
-fn named_detail(line: &Line) -> String {
-    match (line.check, line.verdict) {
-        ("event", Verdict::Ok) | ("event" | "restore", Verdict::Warn) => names::show_event(&line.detail),
-        _ => names::show(&line.detail),
     }
 }
 
@@ -89,7 +81,7 @@ fn into_table(mut lines: Vec<Line>) -> String {
     }
     for line in &mut lines {
         line.detail = hint::complete(&line.detail);
-        line.detail = named_detail(line);
+        line.detail = line.detail.clone();
     }
     columns(&["check", "verdict", "detail"], &json!(lines))
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use admin::api::{EventReport, EventRequest, Step};
 use admin::clients;
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::BuildDir;
 use admin::text::{event_title, local_time, timezone};
 use clap::Args;
@@ -56,9 +56,11 @@ impl Consent {
             return Ok(());
         }
         eprintln!("{}", preview.await?);
-        ErrorKind::Invalid.unless(named != [None, None] || io::stdin().is_terminal(), || {
-            format!("cannot ask for confirmation without a terminal: add --yes --event {active}")
-        })?;
+        if named == [None, None] && !io::stdin().is_terminal() {
+            let message =
+                format!("cannot ask for confirmation without a terminal: add --yes --event {active}");
+            return Err(OpError::new(ErrorKind::Invalid, message).because(Reason::NeedsConfirmation));
+        }
         confirm("event's id", active)
     }
 

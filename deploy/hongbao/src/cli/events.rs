@@ -68,6 +68,7 @@ pub(super) async fn run(command: EventsCommand, format: Format) -> Result<()> {
             let next = NextStep::of(&connected, &target, &details, named.as_deref()).await;
             let mut shown = serde_json::json!(details);
             shown["next_command"] = serde_json::json!(next.command);
+            shown["next"] = serde_json::json!(next.advised);
             print(format, &shown, |_| describe(&details, &next))
         }
     }

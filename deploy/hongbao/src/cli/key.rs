@@ -13,8 +13,10 @@ use admin::api::{EventReport, KeysReport, KeysRequest};
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::{OpError, Result};
+use admin::event::names::event_name;
 use admin::http::json_body;
 use admin::security::keys::names;
+use admin::text::{name_suffix, title_of};
 use clap::{Args, Subcommand};
 use http::Method;
 use shell::hint::quoted;
@@ -98,7 +100,7 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
             let connected = keys.target.connect()?;
             let build = keys.build(&connected.event().await?)?;
             let report: KeysReport = connected.get(&format!("/v1/builds/{build}/keys")).await?;
-            print(format, &report, |report| shell::names::show(&sentence(report)))
+            show(&connected, &report, format).await
         }
         KeyCommand::Revoke(operation) => operate(operation, "revoke", format).await,
         KeyCommand::Activate(operation) => operate(operation, "activate", format).await,
@@ -133,9 +135,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
                 "\npackets of a revoked node wait for reconcile, which credits those in the node's journal";
         }
         if operation.dry_run {
-            return print(format, &Marked { dry_run: true, outcome: report }, |_| {
-                shell::names::show(&preview)
-            });
+            return print(format, &Marked { dry_run: true, outcome: report }, |_| preview);
         }
         eprintln!("{preview}");
         confirm(&format!("word {verb}"), verb)?;
@@ -159,7 +159,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     if verb == "revoke" && !named.is_empty() {
         warn_of_other_events(&connected, build).await;
     }
-    print(format, &report, |report| shell::names::show(&sentence(report)))
+    show(&connected, &report, format).await
 }
 
 /// Names the other events that are not over. A stolen node holds its keys for each of them.
@@ -169,12 +169,17 @@ async fn warn_of_other_events(connected: &Connected, revoked_in: BuildId) {
     let events = records::events(&kv).await.unwrap_or_default().into_iter().map(|event| event.record);
     for other in events.filter(|event| event.build != revoked_in && event.state != EventState::Ended) {
         let cure = format!("repeat this command with --build {}", other.build);
-        eprintln!("hongbao: event {} has not ended, and has its own key list: {cure}", other.event);
+        eprintln!("hongbao: event {} has not ended, and has its own key list: {cure}", title_of(&other));
     }
 }
 
-fn sentence(report: &KeysReport) -> String {
+async fn show(connected: &Connected, report: &KeysReport, format: Format) -> Result<()> {
     let revoked = names(&report.revoked, &report.nodes);
     let revoked = if revoked.is_empty() { "none" } else { &revoked };
-    format!("build {}: {} data keys may be used; revoked: {revoked}", report.build, report.usable)
+    let KeysReport { build, usable, .. } = report;
+    let name = event_name(connected, Some(*build)).await.unwrap_or_default();
+    let name = name_suffix(&build.to_string(), &name);
+    print(format, report, |_| {
+        format!("build {build}{name}: {usable} data keys may be used; revoked: {revoked}")
+    })
 }

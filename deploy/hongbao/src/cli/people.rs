@@ -256,10 +256,9 @@ async fn try_put(connected: &Connected, request: &PersonRequest, format: Format)
 
 /// Returns what a request asks for, with its event's name.
 fn shown_deed(request: &Approval) -> String {
-    if let Some(event) = request.details.as_ref().and_then(|details| details.event.as_ref()) {
-        names::add_event(event.build, &event.id, &event.name);
-    }
-    printable(&names::show(&request.deed))
+    let has_details = request.details.is_some();
+    // Nodes of version 0.2.0 store none.
+    printable(&if has_details { request.with_event_name(&request.deed) } else { names::show(&request.deed) })
 }
 
 pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {

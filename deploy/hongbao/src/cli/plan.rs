@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
 use admin::text::{event_title, local_time, shell_word};
 use clap::{Args, Subcommand};
 use lab::bench::capacity::{self, Figures};
@@ -15,10 +16,10 @@ use plan::{
     Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
-use shell::names;
 use shell::options::{logged_successor, suggest_newest};
 use shell::output::{Format, print, table};
 use shell::planner::{build, built, only_scheme, verified, verify, warned};
+use std::sync::Arc;
 use ticket::campaign::TaxRate;
 use ticket::code::label;
 use ticket::money::{Fen, yuan};
@@ -182,8 +183,9 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
         PlanCommand::Diff { dir, later: Some(later) } => super::amend::diff(Some(&dir), &later, format),
         PlanCommand::Verify { dir, full, jobs } => {
             let summary = verify(&dir, VerifyOptions { full, jobs })?;
-            names::use_directory(Some(dir));
-            print(format, &summary, |summary| names::show_event(&show_verify(summary)))
+            let title =
+                BuildDir::load(Arc::new(RealDisk), &dir).map_or(summary.event.clone(), |build| build.title());
+            print(format, &summary, |summary| show_verify(summary, &title))
         }
         PlanCommand::Show { dir, html: true, compare, .. } => html::run(&dir, compare.as_deref()),
         PlanCommand::Show { dir, page: true, .. } => html::run_preview(&dir),
@@ -406,8 +408,8 @@ fn show_build(summary: &BuildSummary) -> String {
     )
 }
 
-fn show_verify(summary: &VerifySummary) -> String {
-    let VerifySummary { event, scheme, seconds, .. } = summary;
+fn show_verify(summary: &VerifySummary, event: &str) -> String {
+    let VerifySummary { scheme, seconds, .. } = summary;
     let depth = if summary.full { "every record" } else { "digests and signatures" };
     let [packets, files] = [summary.records, summary.files].map(grouped);
     let found = format!("{packets} packets, {} yuan, {files} files", yuan(summary.total_fen.get()));

@@ -22,7 +22,6 @@ use monitor::live::model::{self, Now, Observed, Picture, Problem, Records, Setti
 use monitor::screen::{advice, lead_words};
 use node::cluster::zones;
 use serde_json::json;
-use shell::names;
 use shell::options::Target;
 use shell::output::{Format, print, table};
 use ticket::control::{EventRecord, EventState};
@@ -81,7 +80,7 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
     if format == Format::Table && has_quorum {
         // Nodes that were restored from before an amendment serve only after catching up.
         if let Ok(Ok(behind)) = tokio::time::timeout(EVENT_WITHIN, restore_warnings(&connected)).await {
-            notes.extend(behind.iter().map(|what| format!("\nwarning: {}", names::show_event(what))));
+            notes.extend(behind.iter().map(|what| format!("\nwarning: {what}")));
         }
     }
     if format == Format::Table && !idle.is_empty() {
@@ -216,7 +215,7 @@ fn programs(answers: &[(NodeId, Answer)]) -> String {
 /// its payer.
 fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
     let clock = clock_warning(report.wall_ahead_ms);
-    let halted = payer_warning(report).map(|warning| names::show(&warning));
+    let halted = payer_warning(report);
     [zone_warning(report), clock, certificate_warning(report.tls, now), halted]
         .into_iter()
         .flatten()

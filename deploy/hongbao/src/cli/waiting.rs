@@ -63,7 +63,6 @@ pub(super) async fn run<F: Future<Output = Result<()>>>(
     }
     let path = |id: &str| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
     let target = Target { dir: path("dir"), cluster: path("cluster") };
-    shell::names::use_directory(path("build"));
     loop {
         let refusal = match command().await {
             Err(error) if awaited(&error).is_some() => error,

@@ -29,6 +29,9 @@ pub struct Verdict {
     pub property: String,
     /// True if it held. An oracle that gave up or saw nothing does not hold.
     pub held: bool,
+    /// True if the oracle gave up.
+    #[serde(default)]
+    pub undecided: bool,
     /// One sentence: what was checked, or the first thing that was wrong.
     pub detail: String,
     pub checked: u64,
@@ -87,6 +90,7 @@ impl Findings {
             id: self.id.to_owned(),
             property: self.property.to_owned(),
             held: self.count == 0 && self.undecided.is_none() && self.checked > 0,
+            undecided: self.undecided.is_some(),
             detail,
             checked: self.checked,
             violation_count: self.count,
@@ -99,7 +103,7 @@ impl Verdict {
     /// Lets the verdict hold if nothing was checked, for an oracle of something that this run did not do.
     pub fn or_nothing_to_see(mut self) -> Verdict {
         let nothing = self.checked == 0 && self.violation_count == 0;
-        self.held |= nothing && !self.detail.starts_with("undecided");
+        self.held |= nothing && !self.undecided;
         self
     }
 }

@@ -15,6 +15,7 @@ use providers::wallet::embedded::Faults;
 use ticket::id::BuildId;
 use ticket::money::{Tally, yuan};
 use tokio::time::Instant;
+use world::poll::Poll;
 use world::text::grouped;
 
 use super::timeline::Timeline;
@@ -25,7 +26,6 @@ const FAULTS_PERCENT: u8 = 1;
 const RECONCILES_MAX: usize = 5;
 /// Time without a payment after which the demo stops waiting, and reports what is unpaid.
 const STALLED_AFTER: Duration = Duration::from_secs(90);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Makes the wallet time out before and after it pays, and process requests twice or late.
 pub async fn unsettle(wallet: &DevWallet, timeline: &Timeline) -> Result<()> {
@@ -71,8 +71,9 @@ pub async fn await_payment(
     let read = async || store::sums(kv, build).await.context(ErrorKind::Unavailable, "reading the payouts");
     let mut sums = read().await?;
     let mut moved_at = Instant::now();
+    let mut poll = Poll::endless();
     while sums.paid < sums.released && moved_at.elapsed() < STALLED_AFTER {
-        tokio::time::sleep(LOOK_EVERY).await;
+        poll.again().await;
         let before = std::mem::replace(&mut sums, read().await?);
         if before.paid < sums.paid {
             moved_at = Instant::now();

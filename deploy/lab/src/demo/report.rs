@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use admin::api::{EventReport, ZonesReport};
+use admin::text::event_title;
 use judge::oracles::i15_paid::{self, Payouts};
 use judge::oracles::{self, Findings, Verdict, i2_claims};
 use judge::probe::{ProbedService, Trace, writable_again_ms};
@@ -74,7 +75,7 @@ impl Report {
         let shakes: u64 = shakes.map(|(_, count)| count).sum();
         let figures = json!({
             "ok": verdicts.iter().all(|verdict| verdict.held),
-            "event": manifest.event, "scheme": manifest.scheme, "fault": loss.map_or("none", |_| "zone-kill"),
+            "event": manifest.event, "name": evidence.event.event.as_ref().map(|event| event.title()), "scheme": manifest.scheme, "fault": loss.map_or("none", |_| "zone-kill"),
             "budget_fen": totals.budget_fen, "credited_fen": totals.credited_fen, "pending_fen": totals.pending_fen,
             "refunded_fen": totals.refunded_fen, "unissued_fen": totals.unissued_fen, "mismatches": totals.mismatches,
             "paid_fen": payouts.sums.paid, "wallet_fen": payouts.wallet_fen(), "packets": packets,
@@ -196,7 +197,8 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     let count = |at: &str| figures.pointer(at).and_then(Value::as_u64).unwrap_or_default();
     let [event, scheme, fault, zone] =
         ["event", "scheme", "fault", "zone_failed"].map(|field| figures[field].as_str().unwrap_or_default());
-    let mut page = shell::names::show(&format!("\nEvent {event}, scheme {scheme}, fault: {fault}\n\n"));
+    let event = event_title(event, figures["name"].as_str().unwrap_or_default());
+    let mut page = format!("\nEvent {event}, scheme {scheme}, fault: {fault}\n\n");
     // The terminal has shown the timeline as it happened.
     if !(io::stdout().is_terminal() && io::stderr().is_terminal()) {
         let moments: String = timeline.iter().map(|moment| format!("{moment}\n")).collect();

@@ -123,7 +123,7 @@ fn make_build(args: &DemoArgs, workspace: &Workspace, timeline: &Timeline) -> Re
     ));
     let verified = planner::verify(&workspace.build_dir(), VerifyOptions { full: true, jobs: 0 })?;
     timeline.note(format!("verified every packet against the budget in {:.2} s", verified.seconds));
-    BuildDir::load(Arc::new(RealDisk), &workspace.build_dir()).inspect(shell::names::add_build)
+    BuildDir::load(Arc::new(RealDisk), &workspace.build_dir())
 }
 
 async fn begin<'a>(

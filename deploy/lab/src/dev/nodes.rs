@@ -6,13 +6,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin::config::Node;
-use admin::error::{ErrorKind, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use rustix::process::Signal;
 use shell::cluster_dir::ClusterDir;
 use world::NodeId;
+use world::poll::Poll;
 
 use super::layout::{DevDir, check_free};
-use super::{LOOK_EVERY, SERVING_WITHIN, STOP_WITHIN, health, process, start_node};
+use super::{SERVING_WITHIN, STOP_WITHIN, health, process, start_node};
 
 /// Returns true if `dev up` has run the nodes in this directory.
 pub fn runs_in(dir: &ClusterDir) -> bool {
@@ -30,13 +31,12 @@ pub async fn start(dir: &Path, id: NodeId) -> Result<()> {
     let dev = DevDir::load(dir)?;
     let cluster = dev.cluster()?;
     let net = cluster.net()?;
-    let mut waited = Duration::ZERO;
+    let mut poll = Poll::within(SERVING_WITHIN);
     while health(&net, &cluster.node(id)?.admin).await.is_none() {
-        ErrorKind::Other.unless(dev.running(id).is_some() && waited < SERVING_WITHIN, || {
-            format!("{id} did not start; its log ends with:\n{}", dev.log_tail(id))
-        })?;
-        tokio::time::sleep(LOOK_EVERY).await;
-        waited += LOOK_EVERY;
+        if dev.running(id).is_none() || !poll.again().await {
+            let message = format!("{id} did not start; its log ends with:\n{}", dev.log_tail(id));
+            return Err(OpError::new(ErrorKind::Other, message));
+        }
     }
     Ok(())
 }
@@ -47,13 +47,12 @@ pub async fn stop(dir: &Path, id: NodeId) -> Result<()> {
     let _lock = process::lock(dir)?;
     let Some(pid) = dev.running(id) else { return Ok(()) };
     process::signal(pid, Signal::TERM)?;
-    let mut waited = Duration::ZERO;
+    let mut poll = Poll::within(STOP_WITHIN);
     while dev.running(id).is_some() {
-        ErrorKind::Other.unless(waited < STOP_WITHIN, || {
-            format!("{id} is still running: end process {pid}, and repeat the command")
-        })?;
-        tokio::time::sleep(LOOK_EVERY).await;
-        waited += LOOK_EVERY;
+        if !poll.again().await {
+            let message = format!("{id} is still running: end process {pid}, and repeat the command");
+            return Err(OpError::new(ErrorKind::Other, message));
+        }
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ use serde::Serialize;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
 use world::net::TcpNet;
+use world::poll::Poll;
 
 pub use self::command::WalletCommand;
 pub(super) use self::command::run;
@@ -27,7 +28,6 @@ use super::payouts::WALLET;
 
 const JOURNAL_FILE: &str = "journal";
 const SERVING_WITHIN: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// Time after which `dev status` takes the wallet for one that does not serve.
 const PING_WITHIN: Duration = Duration::from_secs(1);
 
@@ -105,10 +105,13 @@ impl DevWallet {
         };
         let mut is_started = false;
         let waiting = async {
+            let mut poll = Poll::endless();
             loop {
                 match dev.running_wallet() {
                     Some(_) if self.serves().await => return Ok(()),
-                    Some(_) => tokio::time::sleep(LOOK_EVERY).await,
+                    Some(_) => {
+                        poll.again().await;
+                    }
                     None if is_started => return failed(ErrorKind::Other, "exited while starting"),
                     None => {
                         dev.start_wallet()?;

@@ -19,6 +19,7 @@ use admin::event::amend::{AmendRequest, ReinstateRequest, words};
 use admin::http::json_body;
 use admin::money::payout::{PayoutRequest, PayoutStep};
 use admin::money::release::delay;
+use admin::security::accepted::Accepted;
 use admin::security::journal::Outcome;
 use admin::security::keys;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
@@ -108,7 +109,7 @@ impl Judge<'_> {
                 let EventRecord { event, scheme, .. } = &request.event;
                 self.activate(event, scheme, request.event.edition(), &request.accept).await?
             }
-            Proposal::Credit { build, findings, pending } => Some(credit(build, &findings, pending)),
+            Proposal::Credit { build, accepted, pending } => Some(credit(build, &accepted, pending)),
             Proposal::Delete(build, request) => {
                 let sentence = deletion::sentence(self.kv, build, &request, self.now).await?;
                 // A build is deleted only once, so there is no version to name.
@@ -365,7 +366,8 @@ pub(super) fn event_sentence(active: &EventRecord, step: &Step) -> Option<String
     }
 }
 
-fn credit(build: BuildId, findings: &[String], pending: Stake) -> Deed {
+fn credit(build: BuildId, accepted: &Accepted, pending: Stake) -> Deed {
+    let findings = accepted.lines();
     let mut sentence = approvals::credit_of(build);
     if !findings.is_empty() {
         sentence.push_str(&format!(", in spite of these findings: {}", findings.join(", ")));

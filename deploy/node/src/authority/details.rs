@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use access::records;
 use admin::api::{Accept, Stake, Step};
 use admin::error::Result;
-use admin::money::gate::explained_sum;
 use admin::money::payout::PayoutStep;
+use admin::security::accepted::Accepted;
 use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep, PayLimits};
 use admin::security::details::{
     Details, EventName, Figure, FigureName as Name, SponsorSum, StepDetails, StepKind as Kind, Worded,
@@ -136,9 +136,9 @@ impl Facts {
                 Step::End => Kind::Refund.with(self.balances()),
                 _ => Kind::Reopen.with([]),
             },
-            Proposal::Credit { findings, pending, .. } => {
+            Proposal::Credit { accepted, pending, .. } => {
                 let pending = with_stake(Name::Pending.claimed(), *pending);
-                Kind::Credit.with([vec![pending], accepted(findings)].concat())
+                Kind::Credit.with([vec![pending], of_accepted(accepted)].concat())
             }
             Proposal::Payout(request) => payout_step(&request.step),
             Proposal::Purge(letters) => {
@@ -236,7 +236,7 @@ fn payout_step(step: &PayoutStep) -> StepDetails {
             let mut figures = vec![Name::Ceiling.checked().fen(*ceiling)];
             figures.extend(of_terms(&terms.terms));
             figures.extend(until_ms.map(|until| Name::Until.checked().at(until)));
-            figures.extend(accepted(accept));
+            figures.extend(of_accepted(accept));
             let kind = if until_ms.is_some() { Kind::Follow } else { Kind::Release };
             kind.with(figures)
         }
@@ -268,12 +268,9 @@ fn of_terms(terms: &Terms) -> [Figure; 2] {
     [Name::Backend.checked().text(terms.account()), Name::Deadline.checked().at(terms.deadline_ms)]
 }
 
-fn accepted(lines: &[String]) -> Vec<Figure> {
-    let figure = |line: &String| match explained_sum(line) {
-        Some(sum) => Name::Explained.claimed().fen(sum),
-        None => Name::Finding.claimed().text(line),
-    };
-    lines.iter().map(figure).collect()
+fn of_accepted(accepted: &Accepted) -> Vec<Figure> {
+    let findings = accepted.findings.iter().map(|finding| Name::Finding.claimed().text(finding.line()));
+    findings.chain(accepted.explained.map(|sum| Name::Explained.claimed().fen(sum))).collect()
 }
 
 /// Returns the step that adds a treasurer. No node can tell who holds the token.

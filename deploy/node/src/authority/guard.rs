@@ -16,8 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::connection::viewer_token;
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::money::payout::{PayoutRequest, PayoutStep};
+use admin::older::NO_ENDPOINT;
 use admin::security::journal::{Command, End, Note, Outcome, noted};
 use admin::security::people::{Identity, MoneyRequest, MoneyStep};
 use axum::Json;
@@ -60,8 +61,8 @@ const TEXT_MAX: usize = 2_000;
 const CHANGES_MAX: usize = 50;
 
 pub(crate) fn unknown(words: &[&str]) -> OpError {
-    let message = format!("the admin port has no endpoint {} for this method", words.join("/"));
-    OpError::new(ErrorKind::NotFound, message)
+    let message = format!("{NO_ENDPOINT} {} for this method", words.join("/"));
+    OpError::new(ErrorKind::NotFound, message).because(Reason::NoEndpoint)
 }
 
 pub(crate) struct Guard {

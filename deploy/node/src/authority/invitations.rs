@@ -88,7 +88,7 @@ pub(crate) async fn invite(kv: &dyn Kv, request: InviteRequest, by: &str, now: U
     let invitation = Invitation { name, role, days, invited_by: by.to_owned(), expires_ms };
     let record = Record { format: FORMAT, invitation, code, person_revision, token: None };
     if !records::compare_and_set(kv, &key, seen.map(|seen| seen.revision), &record, Vec::new()).await? {
-        return Err(OpError::new(ErrorKind::Conflict, "another command changed this invitation: try again"));
+        return Err(OpError::contended("another command changed this invitation: try again"));
     }
     journal::note([note]);
     Ok(record.invitation)

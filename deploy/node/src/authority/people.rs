@@ -116,10 +116,9 @@ pub(crate) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
         // The same command may have been carried out before, or by another node.
         let stands = records::get::<Person>(kv, &key).await?.map(|stands| stands.record);
         let changed = || {
-            OpError::new(
-                ErrorKind::Conflict,
-                format!("another command changed {name}: check `hongbao person list` and try again"),
-            )
+            OpError::contended(format!(
+                "another command changed {name}: check `hongbao person list` and try again"
+            ))
         };
         return stands.filter(|stands| is_as_requested(stands, request)).ok_or_else(changed);
     }

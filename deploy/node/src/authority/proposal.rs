@@ -11,6 +11,7 @@ use admin::event::amend::{AmendRequest, ReinstateRequest};
 use admin::money::deletion::DeleteRequest;
 use admin::money::payout::{PayoutRequest, PayoutStep};
 use admin::money::restored::CatchUpStep;
+use admin::security::accepted::Accepted;
 use admin::security::agenda::AgendaRequest;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
 use kvsvr::api::Kv;
@@ -35,7 +36,7 @@ pub(crate) enum Proposal {
     ActivateKeys(BuildId, KeysRequest),
     Credit {
         build: BuildId,
-        findings: Vec<String>,
+        accepted: Accepted,
         pending: Stake,
     },
     /// Any step of payouts except a pause.
@@ -111,7 +112,7 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
         }
         ("POST", ["money"]) => match parse_json(body)? {
             MoneyRequest { build, step: MoneyStep::Credit { accept, pending }, .. } => {
-                Some(Proposal::Credit { build, findings: accept, pending })
+                Some(Proposal::Credit { build, accepted: accept, pending })
             }
             _ => None,
         },

@@ -95,7 +95,7 @@ fn numbering_warnings(cluster: &Cluster, added: NodeId) -> Vec<String> {
 
 fn contended() -> OpError {
     let message = "another command changed the list of nodes at the same time: try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 /// Checks the copies of the files that the active event still needs from a node. Returns warnings.

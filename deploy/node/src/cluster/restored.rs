@@ -100,7 +100,7 @@ async fn end_slots(admin: &AdminContext, build: BuildId, slots: &BTreeSet<SlotNo
         active.context(ErrorKind::Refused, format!("build {build} is not the active event's"))?;
     let Some(next) = steer::with_slots_run(&event, slots) else { return Ok(()) };
     if !records::change_event(kv, admin.node, (Change::Steer, now), Some(revision), &next).await? {
-        return Err(OpError { kind: ErrorKind::Unavailable, ..record::changed_meanwhile() });
+        return Err(record::changed_meanwhile().with_kind(ErrorKind::Unavailable));
     }
     journal::note(steer::differences(&event, &next, now));
     Ok(())

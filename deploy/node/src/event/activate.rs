@@ -16,6 +16,7 @@ use admin::api::{Accept, ActivateRequest, EventOutcome};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::copies;
 use admin::security::{journal, keys};
+use admin::text::title_of;
 use kvsvr::api::Kv;
 use payment::fund::{FundError, check_preloaded};
 use payment::{fund, refund};
@@ -150,7 +151,7 @@ fn check_same(record: &EventRecord, known: &EventRecord) -> Result<()> {
     let same = (record.manifest, record.signer) == (known.manifest, known.signer);
     ErrorKind::Unverified.unless(same, || {
         let why = "its manifest or signer differs from this one's";
-        format!("event {} was activated from another build directory: {why}", known.event)
+        format!("event {} was activated from another build directory: {why}", title_of(known))
     })
 }
 

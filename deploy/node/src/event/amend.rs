@@ -19,6 +19,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::amend::{AmendRequest, ReinstateRequest, can_carry, check_open, free_ranges, words};
 use admin::event::copies;
 use admin::security::{journal, keys};
+use admin::text::title_of;
 use kvsvr::api::Kv;
 use payment::restored;
 use ticket::amendment::Edition;
@@ -174,7 +175,7 @@ fn editions(
     record: &EventRecord,
     request: &AmendRequest,
 ) -> Result<(Manifest, Manifest)> {
-    let event = &record.event;
+    let event = title_of(record);
     let id = request.amendment;
     ErrorKind::Refused.unless(record.build == request.build, || {
         format!("the active event {event} runs build {}, not {}", record.build, request.build)

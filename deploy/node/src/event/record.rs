@@ -9,6 +9,7 @@ use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::restored::{check_caught_up, check_may_resume};
 use admin::security::journal;
+use admin::text::title_of;
 use kvsvr::api::Kv;
 use ticket::control::EventRecord;
 use ticket::edition::Edition;
@@ -57,7 +58,7 @@ pub(crate) async fn report_after(
             }
             Ok(EventReport { event: Some(event), ..report })
         }
-        Err(error) if changed => Err(OpError { kind: ErrorKind::Unknown, ..error }),
+        Err(error) if changed => Err(error.with_kind(ErrorKind::Unknown)),
         Err(error) => Err(error),
     }
 }
@@ -104,7 +105,7 @@ pub async fn take(
 ) -> Result<(EventRecord, bool)> {
     let Versioned { record, revision } = meant(kv, request).await?;
     ErrorKind::Refused.unless(request.event == record.event, || {
-        format!("event {} is active, not event {}; nothing was changed", record.event, request.event)
+        format!("event {} is active, not event {}; nothing was changed", title_of(&record), request.event)
     })?;
     if let Some(meant) = request.build.filter(|meant| *meant != record.build) {
         let message =
@@ -189,7 +190,7 @@ fn was_taken(record: &EventRecord, request: &EventRequest) -> bool {
 
 pub(crate) fn changed_meanwhile() -> OpError {
     let message = "another command changed the event meanwhile: check `hongbao rules history` and try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use admin::error::{ErrorKind, OpError, Result};
+use admin::text::title_of;
 use ticket::code;
 use ticket::control::EventRecord;
 use ticket::manifest::Roster;
@@ -35,7 +36,8 @@ pub(super) fn check(
         let is_known = names.contains_key(&id) || (value == UNSET && is_left_over());
         if !is_known {
             let known = list(roster);
-            let message = format!("event {} has no sponsor {text:?}; its sponsors are {known}", event.event);
+            let message =
+                format!("event {} has no sponsor {text:?}; its sponsors are {known}", title_of(event));
             return Err(OpError::new(ErrorKind::NotFound, message));
         }
     }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use access::pacing::{Pace, due_share};
 use admin::api::Step;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::text::{local_time, nearest};
+use admin::text::{local_time, nearest, title_of};
 use serde_json::Value;
 use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::id::SlotNo;
@@ -255,7 +255,7 @@ pub(crate) fn check_apart<'a>(slots: impl Iterator<Item = &'a SlotWindow>, timez
 }
 
 fn refused<T>(record: &EventRecord, now: UnixMs, why: &str) -> Result<T> {
-    let message = format!("event {} is {}: {why}", record.event, record.state_at(now).name());
+    let message = format!("event {} is {}: {why}", title_of(record), record.state_at(now).name());
     Err(OpError::new(ErrorKind::Refused, message))
 }
 
@@ -306,7 +306,8 @@ fn ended(record: &EventRecord, now: UnixMs) -> Result<EventRecord> {
 pub fn index_of(event: &EventRecord, id: &str) -> Result<usize> {
     event.slots.iter().position(|window| window.id == id).ok_or_else(|| {
         let known: Vec<&str> = event.slots.iter().map(|window| window.id.as_str()).collect();
-        let message = format!("event {} has no slot {id}; its slots are {}", event.event, known.join(", "));
+        let message =
+            format!("event {} has no slot {id}; its slots are {}", title_of(event), known.join(", "));
         OpError::new(ErrorKind::NotFound, message)
     })
 }

@@ -5,10 +5,12 @@
 
 use access::lifecycle::Change;
 use access::records;
+use admin::advice::{Command, Next};
 use admin::api::{Accept, ActivateRequest};
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::money::restored::check_caught_up;
 use admin::security::keys;
+use admin::text::title_of;
 use payment::events::is_refunded;
 use ticket::control::{EventRecord, EventState};
 use world::subject::NodeRole;
@@ -43,12 +45,13 @@ pub(super) async fn check(
     check_opens_are_on(last, admin.clock.now())?;
     let is_finished = last.state == EventState::Ended && is_refunded(&*admin.kv, last.build.tag()).await?;
     // Its dead letters have keys of an old format, by which the queue cannot tell whose they are.
-    ErrorKind::Refused.unless(is_finished || !last.is_migrated(), || {
-        format!(
-            "event {} was migrated, and is not refunded: run `hongbao refund run` for it first",
-            last.event
-        )
-    })?;
+    if last.is_migrated() && !is_finished {
+        let message = format!(
+            "event {} was migrated, and is not refunded: run `hongbao refund run --build OTHER` for it first",
+            title_of(last)
+        );
+        return Err(OpError::new(ErrorKind::Refused, message).advising(Command::RefundRun.of(last.build)));
+    }
     match admin.check_editions("events that begin before the last one is refunded").await {
         Ok(()) => Ok(Change::Succeed),
         Err(outdated) if outdated.kind == ErrorKind::Refused && is_finished => Ok(Change::Activate),
@@ -62,21 +65,29 @@ pub(crate) fn not_closed(active: &EventRecord) -> OpError {
         "event {} (build {}) is {}, and a cluster runs one event at a time. Close it first with `hongbao deploy \
          close`; its grace period, payouts and refund can overlap with the next event. To change its sponsors or \
          slots instead, use `hongbao plan amend`",
-        active.event,
+        title_of(active),
         active.build,
         active.state.name()
     );
-    OpError::new(ErrorKind::Conflict, message)
+    let error =
+        OpError::new(ErrorKind::Conflict, message).because(Reason::EventRunning { build: active.build });
+    error.advising(Next::finish(active.build, &active.event))
 }
 
 fn check_unended(unended: &[EventRecord], next: &EventRecord) -> Result<()> {
     ErrorKind::Refused.unless(unended.iter().all(|event| event.build != next.build), || {
         format!("build {} has already run, and a past event cannot reopen: build the plan again", next.build)
     })?;
-    ErrorKind::Refused.unless(unended.len() <= UNENDED_MAX, || {
-        let oldest = &unended[0].event;
-        format!("{UNENDED_MAX} past events have not ended: run `hongbao refund run` for {oldest} first")
-    })
+    if unended.len() > UNENDED_MAX {
+        let oldest = title_of(&unended[0]);
+        let message = format!(
+            "{UNENDED_MAX} past events have not ended: run `hongbao refund run --build OTHER` for {oldest} first"
+        );
+        return Err(
+            OpError::new(ErrorKind::Refused, message).advising(Command::RefundRun.of(unended[0].build))
+        );
+    }
+    Ok(())
 }
 
 /// The rules of a past event cannot change, so its winners could not open their packets.
@@ -84,7 +95,7 @@ fn check_opens_are_on(closed: &EventRecord, now: UnixMs) -> Result<()> {
     let Some(until) = closed.opens_until_ms.filter(|until| now <= *until) else { return Ok(()) };
     let is_on = [now, until].iter().all(|at| closed.steering.rules.at(*at).switches.opens);
     ErrorKind::Refused.unless(is_on, || {
-        format!("event {} has opens switched off: run `hongbao switch set opens on` first", closed.event)
+        format!("event {} has opens switched off: run `hongbao switch set opens on` first", title_of(closed))
     })
 }
 
@@ -98,7 +109,7 @@ async fn check_no_leak(admin: &AdminContext, event: &EventRecord, request: &Acti
         let cure = "replace that file on all nodes, restart them, and add --accept history-key";
         format!(
             "{node} was revoked in event {}, and anyone with its history.key can shake as any user: {cure}",
-            event.event
+            title_of(event)
         )
     })
 }

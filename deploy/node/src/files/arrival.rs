@@ -25,9 +25,10 @@ impl Arrivals {
         name: String,
         (expected, bytes_max): (Digest, u64),
     ) -> Result<Arrival> {
-        ErrorKind::Conflict.unless(self.0.lock().insert(path.clone()), || {
-            format!("another command is pushing {name}: try again when it has finished")
-        })?;
+        if !self.0.lock().insert(path.clone()) {
+            let message = format!("another command is pushing {name}: try again when it has finished");
+            return Err(OpError::contended(message));
+        }
         let turn = Turn { arrivals: Arc::clone(self), path };
         let draft = disk.draft(&turn.path).context(ErrorKind::Other, format_args!("writing {name}"))?;
         Ok(Arrival { name, expected, bytes_max, digest: blake3::Hasher::new(), draft, _turn: turn })

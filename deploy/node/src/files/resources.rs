@@ -189,7 +189,7 @@ impl ResourceStore {
 
 fn contended() -> OpError {
     let message = "another command changed the versions: check `hongbao resource status` and try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 pub fn withdraw(record: &mut ResourceRecord, version: u32) -> Result<()> {

@@ -23,9 +23,11 @@ use std::sync::Arc;
 
 use access::deployed::{build_dir, seal_key_path};
 use access::seat::files_of;
+use admin::advice::Command;
 use admin::config::Node;
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::load_manifest;
+use admin::older::NO_SECRETS;
 use parking_lot::Mutex;
 use ticket::digest::Digest;
 use ticket::edition::Edition;
@@ -279,10 +281,13 @@ impl TicketStore {
 
     fn lacks_secrets(&self, edition: Edition) -> OpError {
         let cure = match edition.amendment {
-            Some(_) => "run `hongbao deploy push` with the directory of that amendment",
+            Some(_) => "run `hongbao deploy push --build OTHER` with the directory of that amendment",
             None => "run `hongbao deploy push` with its directory",
         };
-        OpError::new(ErrorKind::Denied, format!("{} has no secrets of build {edition}: {cure}", self.node))
+        let Edition { build, amendment } = edition;
+        let error =
+            OpError::new(ErrorKind::Denied, format!("{} has {NO_SECRETS}{edition}: {cure}", self.node));
+        error.because(Reason::NotPushed { build, amendment }).advising(Command::DeployPush.of(build))
     }
 
     fn held<'r>(&self, roster: &'r Roster) -> impl Iterator<Item = &'r FileEntry> {

@@ -3,9 +3,11 @@
 //! Each `waiting_for` completes the words "the node waits for", and then says what to do.
 
 use access::status::{NodeStatus, Obstacle};
-use admin::api::{DISK_SPACE, EVENT_FILES, GroupReport, NodeReport};
+use admin::api::{GroupReport, NodeReport};
 use admin::config::group_name;
 use admin::connection::votes;
+use admin::error::WaitReason;
+use admin::older::{DISK_SPACE, EVENT_FILES};
 use replica::status::GroupStatus;
 use world::subject::NodeRole::{Opener, Settler};
 
@@ -15,6 +17,22 @@ use crate::peers::{certificates, permit};
 
 const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses \
      in cluster.toml";
+
+/// What a node waits for, for programs and for people.
+struct Wait {
+    reason: WaitReason,
+    words: String,
+}
+
+impl Wait {
+    fn other(words: impl Into<String>) -> Wait {
+        Wait { reason: WaitReason::Other, words: words.into() }
+    }
+
+    fn event_files() -> Wait {
+        Wait { reason: WaitReason::EventFiles, words: EVENT_FILES.to_owned() }
+    }
+}
 
 impl AdminContext {
     /// Describes the groups that are placed on this node although its file makes it no storage node.
@@ -32,18 +50,45 @@ impl AdminContext {
     }
 
     /// Adds the access role's obstacle. One that causes `other` problems comes before them.
-    fn with_obstacle(&self, other: Option<String>) -> Option<String> {
+    fn with_obstacle(&self, other: Option<Wait>) -> Option<Wait> {
         let has_users = self.cluster.node(self.node).is_ok_and(|node| node.has_users());
         match self.access.obstacle() {
-            Some(Obstacle::Revoked) => Some(permit::REVOKED.to_owned()),
-            Some(Obstacle::DiskFull) => Some(DISK_SPACE.to_owned()),
-            _ if other.is_some() || !has_users => other,
-            Some(Obstacle::NoAmendment) => Some(EVENT_FILES.to_owned()),
-            Some(Obstacle::NoLoginKeys(service)) => {
-                Some(format!("the keys of login service {service}: check that this node can reach it"))
+            Some(Obstacle::Revoked) => Some(Wait::other(permit::REVOKED)),
+            Some(Obstacle::DiskFull) => {
+                Some(Wait { reason: WaitReason::DiskSpace, words: DISK_SPACE.to_owned() })
             }
+            _ if other.is_some() || !has_users => other,
+            Some(Obstacle::NoAmendment) => Some(Wait::event_files()),
+            Some(Obstacle::NoLoginKeys(service)) => Some(Wait::other(format!(
+                "the keys of login service {service}: check that this node can reach it"
+            ))),
             None => None,
         }
+    }
+
+    /// Returns what the node waits for first; `None` if it serves.
+    fn wait(
+        &self,
+        groups: &[GroupReport],
+        problems: &[String],
+        access: &NodeStatus,
+        has_files: bool,
+    ) -> Option<Wait> {
+        let own = self.cluster.node(self.node);
+        let opens = own.as_ref().is_ok_and(|node| node.plays(Opener) || node.plays(Settler));
+        let keys = self.payments.waits_for().filter(|_| opens).map(Wait::other);
+        let wait = wait_for_groups(groups, problems, self.host.unadmitted(), access);
+        let wait = wait.or_else(|| wait_for_access(access, has_files)).or(keys);
+        let wait = self.unserved_groups().map(Wait::other).or(self.with_obstacle(wait));
+        let mut wait = self.nodes.waits_for(self.node).map(Wait::other).or(wait)?;
+        // While the command runs, the access role asks KvSvr nothing.
+        let unwraps = own.is_ok_and(|node| node.unwrap_command.is_some());
+        if unwraps && access.boot_epoch.is_none() && groups.iter().all(|group| group.leader.is_some()) {
+            wait.words.push_str(". Its unwrap_command may be hanging: check its log");
+            // The command is the more likely cause, so no program should act on the other.
+            wait.reason = WaitReason::Other;
+        }
+        Some(wait)
     }
 
     pub fn report(&self) -> NodeReport {
@@ -71,24 +116,14 @@ impl AdminContext {
             .event()
             .and_then(|event| self.store.verified(event.edition()).ok())
             .unwrap_or_default();
-        let opens = self.cluster.node(self.node).is_ok_and(|node| node.plays(Opener) || node.plays(Settler));
-        let keys = self.payments.waits_for().filter(|_| opens).map(str::to_owned);
-        let waiting_for = waiting_for(&groups, &problems, &access, !verified.is_empty()).or(keys);
-        let waiting_for = self.unserved_groups().or(self.with_obstacle(waiting_for));
-        let waiting_for = self.nodes.waits_for(self.node).map(str::to_owned).or(waiting_for);
-        // While the command runs, the access role asks KvSvr nothing.
-        let unwraps = self.cluster.node(self.node).is_ok_and(|node| node.unwrap_command.is_some());
-        let may_hang = unwraps && access.boot_epoch.is_none() && groups.iter().all(|it| it.leader.is_some());
-        let waiting_for = waiting_for.map(|what| match may_hang {
-            true => format!("{what}. Its unwrap_command may be hanging: check its log"),
-            false => what,
-        });
+        let wait = self.wait(&groups, &problems, &access, !verified.is_empty());
         let activity = Some(self.activity(&access));
         let mut report = NodeReport {
             node: self.node,
             member: self.host.identity().member.to_string(),
-            serving: waiting_for.is_none(),
-            waiting_for,
+            serving: wait.is_none(),
+            waiting_reason: wait.as_ref().map(|wait| wait.reason),
+            waiting_for: wait.map(|wait| wait.words),
             drained: *self.drained.borrow(),
             failed_over: access.failed_over,
             boot_epoch: access.boot_epoch,
@@ -118,56 +153,55 @@ impl AdminContext {
     }
 }
 
-fn waiting_for(
+fn wait_for_groups(
     groups: &[GroupReport],
     problems: &[String],
+    unadmitted: Option<String>,
     access: &NodeStatus,
-    has_files: bool,
-) -> Option<String> {
+) -> Option<Wait> {
     if access.stopping {
-        return Some("its shutdown to finish".to_owned());
+        return Some(Wait::other("its shutdown to finish"));
     }
     if let Some(stopped) = groups.iter().find_map(|group| group.stopped.as_ref()) {
-        return Some(format!("a restart, because a Raft group stopped: {stopped}"));
+        return Some(Wait::other(format!("a restart, because a Raft group stopped: {stopped}")));
     }
-    if let Some(replacement) = missing_replacement(groups, problems) {
-        return Some(replacement);
-    }
-    if let Some(leaders) = missing_leaders(groups, problems) {
-        return Some(leaders);
-    }
+    let reason = if unadmitted.is_some() { WaitReason::Admission } else { WaitReason::Other };
+    // No election can help a new disk that the groups do not know.
+    let is_new = groups.iter().all(|group| group.voters.is_empty());
+    let admission =
+        unadmitted.filter(|_| is_new).map(|problem| format!("an operator to admit its disk ({problem})"));
+    let words = admission.or_else(|| missing_leaders(groups, problems))?;
+    Some(Wait { reason, words })
+}
+
+fn wait_for_access(access: &NodeStatus, has_files: bool) -> Option<Wait> {
     if access.superseded {
-        return Some("an operator to stop it: the same node was started again elsewhere".to_owned());
+        return Some(Wait::other("an operator to stop it: the same node was started again elsewhere"));
     }
     match access.view_age_ms {
-        None => return Some("its first answer from KvSvr".to_owned()),
+        None => return Some(Wait::other("its first answer from KvSvr")),
         Some(age_ms) if access.is_cut_off() => {
-            return Some(format!("KvSvr, which has not answered for {age_ms} ms: {CHECK_ZONES}"));
+            return Some(Wait::other(format!(
+                "KvSvr, which has not answered for {age_ms} ms: {CHECK_ZONES}"
+            )));
         }
         Some(_) if !access.knows_sessions => {
-            return Some("a control node to store the first session key".to_owned());
+            return Some(Wait::other("a control node to store the first session key"));
         }
         Some(_) => {}
     }
     if access.lacks_files {
-        return Some(EVENT_FILES.to_owned());
+        return Some(Wait::event_files());
     }
     // Without an event there is nothing to seal, and so nothing to wait for.
     if access.issues && access.event.is_some() && access.boot_epoch.is_none() {
         if !has_files {
-            return Some(EVENT_FILES.to_owned());
+            return Some(Wait::event_files());
         }
-        let why = access.problems.first().cloned();
-        return Some(why.unwrap_or_else(|| "KvSvr to register this start of the node".to_owned()));
+        let why = access.problems.first().map(String::as_str);
+        return Some(Wait::other(why.unwrap_or("KvSvr to register this start of the node")));
     }
     None
-}
-
-/// Describes a new disk that the groups do not know. No election can help it.
-fn missing_replacement(groups: &[GroupReport], problems: &[String]) -> Option<String> {
-    let is_new = groups.iter().all(|group| group.voters.is_empty());
-    let problem = problems.iter().find(|problem| problem.contains("kv member replace"))?;
-    is_new.then(|| format!("an operator to admit its disk ({problem})"))
 }
 
 /// Describes the groups without a leader; `None` if every group has one.

@@ -128,7 +128,7 @@ pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Resu
 
 fn contended() -> OpError {
     let message = "another command changed the session keys: check `hongbao session keys list` and try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 #[cfg(test)]

@@ -193,7 +193,7 @@ fn needs_upgrade(step: &PayoutStep) -> bool {
 fn contended() -> OpError {
     let message =
         "another command changed the payouts meanwhile: check `hongbao payout status` and try again";
-    OpError::new(ErrorKind::Conflict, message)
+    OpError::contended(message)
 }
 
 #[cfg(test)]

@@ -23,11 +23,13 @@ mod terms;
 
 use std::time::Duration;
 
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::advice::Command;
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::money::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
 use admin::money::release::coverage;
+use admin::security::accepted::Accepted;
 use admin::security::journal::Outcome;
-use admin::text::{local_time, rfc3339};
+use admin::text::{event_title, local_time, rfc3339};
 use payment::payout::mandate::{Grant, Mandate, Pause, Scope, SignedTerms, Terms};
 use payment::payout::settings::{Backend, DAY};
 use ticket::digest::Digest;
@@ -150,9 +152,13 @@ impl Case<'_> {
 
     pub fn mandate(&self) -> Result<&Mandate> {
         let build = self.request.build;
-        let fix = "`hongbao reconcile run --release` begins them";
-        self.mandate
-            .context(ErrorKind::NotFound, format_args!("payouts of build {build} have not begun: {fix}"))
+        self.mandate.ok_or_else(|| {
+            let message = format!(
+                "payouts of build {build} have not begun: `hongbao reconcile run --release` begins them"
+            );
+            let error = OpError::new(ErrorKind::NotFound, message).because(Reason::PayoutsNotBegun { build });
+            error.advising(Command::ReconcileRun.of(build).with(["--release"]))
+        })
     }
 
     fn release(
@@ -160,7 +166,7 @@ impl Case<'_> {
         signed: &SignedTerms,
         ceiling: Fen,
         until: Option<UnixMs>,
-        findings: &[String],
+        accepted: &Accepted,
     ) -> Result<Option<Change>> {
         let build = (self.build)()?;
         let before = self.with_terms(signed, &build)?;
@@ -173,6 +179,7 @@ impl Case<'_> {
         let time = |at| local_time(at, &build.timezone);
         let during = until.map_or("once".to_owned(), |until| format!("until {}", time(until)));
         let mut what = format!("credit pending packets and release credits {during}, {limits}");
+        let findings = accepted.lines();
         if !findings.is_empty() {
             what.push_str(&format!(", in spite of these findings: {}", findings.join(", ")));
         }
@@ -238,11 +245,16 @@ impl Case<'_> {
     }
 
     fn check_not_paused(&self) -> Result<()> {
-        let paused = self.mandate()?.paused.as_ref();
-        ErrorKind::Refused.unless(paused.is_none(), || {
-            let fix = "see why with `hongbao payout status`, and run `hongbao payout resume` first";
-            format!("payouts of build {} are paused: {fix}", self.request.build)
-        })
+        let mandate = self.mandate()?;
+        if mandate.paused.is_none() {
+            return Ok(());
+        }
+        let terms = mandate.terms();
+        let build = terms.build;
+        let event = event_title(&terms.event, terms.title());
+        let fix = "see why with `hongbao payout status`, and run `hongbao payout resume` first";
+        let error = OpError::new(ErrorKind::Refused, format!("payouts of event {event} are paused: {fix}"));
+        Err(error.because(Reason::PayoutsPaused { build }).advising(Command::PayoutStatus.of(build)))
     }
 
     fn check_no_payer_sends(&self, verb: &str) -> Result<()> {

@@ -36,7 +36,7 @@ pub fn terms(backend: Backend) -> Terms {
 /// Returns a release for one run.
 pub fn release(terms: SignedTerms, ceiling_fen: u64) -> PayoutStep {
     let terms = Box::new(terms);
-    PayoutStep::Release { terms, ceiling: Fen::new(ceiling_fen), until_ms: None, accept: Vec::new() }
+    PayoutStep::Release { terms, ceiling: Fen::new(ceiling_fen), until_ms: None, accept: Default::default() }
 }
 
 pub fn request(step: PayoutStep) -> PayoutRequest {

@@ -5,7 +5,9 @@
 use self::Source::{Archive, Build, Proposal, Reader};
 
 /// Words that stand for a value in a message, which may come from an older node.
-pub(super) const PLACEHOLDERS: [&str; 7] = ["DIR", "FILE", "ID", "NODE", "SLOT", "TIME", "WHY"];
+pub(super) const PLACEHOLDERS: [&str; 8] = ["DIR", "FILE", "ID", "NODE", OTHER_BUILD, "SLOT", "TIME", "WHY"];
+/// Stands for the directory of another build than the caller's.
+pub(super) const OTHER_BUILD: &str = "OTHER";
 
 /// Commands that messages only refer to when they give no arguments, as in "the directory from `plan build`".
 pub(super) const NAMED_ONLY: &[&str] = &[

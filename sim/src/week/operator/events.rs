@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use admin::api::{EventRequest, Step};
 use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event;
 use admin::event::amend::{self, AmendRequest};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::finish::{FinishOptions, FinishOutcome};
 use admin::lifecycle::wait::Wait;
 use admin::money::archive;
-use admin::money::deletion::{CheckedDeletion, DAILY_LIMIT};
+use admin::money::deletion::CheckedDeletion;
 use payment::payout::settings::next_midnight;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -251,7 +251,7 @@ impl Operator {
             CheckedDeletion::new(money, connected, &archive, accept.clone()).await?.send(connected).await
         };
         let mut outcome = self.command(attempt).await;
-        if outcome.as_ref().is_err_and(|refusal| refusal.message.contains(DAILY_LIMIT)) {
+        if let Some(Reason::PaidToday { .. }) = outcome.as_ref().err().and_then(OpError::reason) {
             self.shared.state.happened("deletions-postponed");
             skip_to(next_midnight(now())).await;
             outcome = self.command(attempt).await;

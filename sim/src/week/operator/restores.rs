@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::error::{Context, ErrorKind, Result};
+use admin::advice::Command;
+use admin::error::{Context, ErrorKind, Reason, Result};
 use admin::event::amend;
 use admin::money::catch_up::{Account, CatchUpOptions, Stated, catch_up};
 use admin::money::release::Revision;
@@ -143,11 +144,15 @@ impl Operator {
         loop {
             match self.command(async |connected| catch_up(connected, &treasury, &options).await).await {
                 // The wallet moved while this event was deleted.
-                Err(failure) if failure.message.contains("`hongbao payout readdress` if") => {
+                Err(failure)
+                    if failure.next().is_some_and(|next| next.command == Command::PayoutReaddress) =>
+                {
                     self.revise(number, &Revision::Addresses(Vec::new())).await?;
                 }
                 Err(refusal)
-                    if lacks_records && !options.accept_loss && refusal.message.contains("--accept-loss") =>
+                    if lacks_records
+                        && !options.accept_loss
+                        && refusal.reason() == Some(&Reason::RecordsLost) =>
                 {
                     self.shared.state.happened("losses-accepted");
                     options.accept_loss = true;

@@ -92,8 +92,8 @@ fn a_sponsors_code_replaces_its_number() {
 #[test]
 fn a_journals_entry_supplies_the_code_that_its_command_names() {
     let change = format!("sponsor.{}: none -> stopped", sponsor_id("KH 1"));
-    assert_eq!(SponsorCodes::in_action("stop sponsor KH 1").apply(&change), "sponsor.KH 1: none -> stopped");
-    assert_eq!(SponsorCodes::in_action("stop sponsor KH 2").apply(&change), change);
+    assert_eq!(SponsorCodes::of_one(Some("KH 1".to_owned())).apply(&change), "sponsor.KH 1: none -> stopped");
+    assert_eq!(SponsorCodes::of_one(Some("KH 2".to_owned())).apply(&change), change);
 }
 
 #[test]

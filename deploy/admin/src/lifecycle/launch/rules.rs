@@ -10,17 +10,18 @@ use world::subject::NodeRole;
 
 use crate::api::{Accept, EventReport};
 use crate::config::Cluster;
-use crate::error::{ErrorKind, OpError, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 
 /// Refuses a new event while another one runs.
 pub fn check_vacant(report: &EventReport) -> Result<()> {
     let runs = |event: &&EventRecord| matches!(event.state, EventState::Open | EventState::Paused);
-    let Some(event) = report.event.as_ref().filter(runs).map(EventRecord::title) else { return Ok(()) };
+    let Some(running) = report.event.as_ref().filter(runs) else { return Ok(()) };
+    let event = running.title();
     let message = format!(
         "event {event} is still running, and a cluster runs one event at a time: finish or amend it; `hongbao \
          event show` prints the next command"
     );
-    Err(OpError::new(ErrorKind::Conflict, message))
+    Err(OpError::new(ErrorKind::Conflict, message).because(Reason::EventRunning { build: running.build }))
 }
 
 /// Refuses a timetable with slots that are over, unless that is accepted. `slots` are their ids and ends.

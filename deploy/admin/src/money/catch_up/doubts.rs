@@ -10,14 +10,17 @@ use std::time::Duration;
 
 use payment::payout::mandate::Terms;
 use payment::payout::settings::{Backend, DAY};
-use payment::reconcile::recover::{Evidence, LogSurvey, Win, WinState};
+use payment::reconcile::recover::{Evidence, LogSurvey, RecoverError, Win, WinState};
 use payment::reconcile::statement::StatedPayments;
 use payment::restored::Restored;
-use ticket::id::SlotNo;
+use ticket::id::{BuildId, SlotNo};
 use ticket::money::{self, Fen, Tally};
 use ticket::user::Login;
 
-use crate::error::{ErrorKind, OpError, Result};
+use crate::advice::Command;
+use crate::connection::Connected;
+use crate::error::{ErrorKind, OpError, Reason, Result};
+use crate::money::payout;
 use crate::money::users::shown;
 use crate::text::rfc3339;
 
@@ -94,7 +97,7 @@ impl Survey {
                  If that copy is lost, add --accept-loss, the back end's statement as --statement, and your \
                  reason as --reason."
             );
-            return Err(OpError::new(ErrorKind::Refused, message));
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost));
         }
         let cannot_ask = self.has_nameless || (self.has_unbooked && self.may_lack_files(terms, restored));
         if restored.took_opens && cannot_ask && !has_statement {
@@ -102,7 +105,7 @@ impl Survey {
                            shows who was paid for packets that the books lack.\nAdd --statement with the back end's \
                            statement or the bank's results. Without them, add --accept-loss and your \
                            reason as --reason.";
-            return Err(OpError::new(ErrorKind::Refused, message));
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost));
         }
         Ok(())
     }
@@ -146,7 +149,7 @@ pub(super) fn check_remembered(backend: Backend, age: Duration) -> Result<()> {
             "the snapshot is over {days} days old, so the back end {backend} may have forgotten its payments: add \
              --statement with its statements since then, or --accept-loss and your reason as --reason"
         );
-        return Err(OpError::new(ErrorKind::Refused, message));
+        return Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost));
     }
     Ok(())
 }
@@ -164,7 +167,23 @@ pub(super) fn check_explained(unexplained: &BTreeMap<Login, Fen>) -> Result<()> 
         unexplained.len(),
         first.join(", ")
     );
-    Err(OpError::new(ErrorKind::Refused, message))
+    Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost))
+}
+
+/// Gives a failure to ask the back end its reason, if the back end is no longer the one that the terms name. The
+/// payers then refuse to ask it.
+pub(super) async fn explain_silence(connected: &Connected, build: BuildId, failure: OpError) -> OpError {
+    let is_silent =
+        matches!(failure.find_cause(), Some(RecoverError::BackEndDown(_) | RecoverError::Unanswered { .. }));
+    let Some(settings) = connected.cluster.payout.as_ref().filter(|_| is_silent) else { return failure };
+    let Ok(report) = payout::report(connected).await else { return failure };
+    let mut terms = report.builds.iter().map(|payouts| payouts.mandate.terms());
+    let has_changed = terms
+        .any(|terms| terms.build == build && terms.check_identity(settings.identity().as_deref()).is_err());
+    if !has_changed {
+        return failure;
+    }
+    failure.because(Reason::AccountChanged { build }).advising(Command::PayoutReaddress.of(build))
 }
 
 #[cfg(test)]

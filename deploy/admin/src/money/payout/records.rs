@@ -6,7 +6,7 @@ use payment::payout::purse::Purse;
 use payment::payout::store::NOT_UPGRADED;
 
 use super::session::PayoutSession;
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 
 impl PayoutSession<'_> {
     /// Copies the purses that a step has touched to the payout log.
@@ -26,7 +26,7 @@ impl PayoutSession<'_> {
                            after the snapshot.\nRun `hongbao money catch-up --build DIR --statement FILE` with all \
                            of the bank's results since then. If no file went to a bank, give it --accept-loss \
                            and your reason as --reason.";
-            return Err(OpError::new(ErrorKind::Refused, message));
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost));
         }
         Ok(())
     }

@@ -14,8 +14,9 @@ use ticket::money::{Tally, yuan};
 use world::UnixMs;
 use world::text::{grouped, printable};
 
+use crate::advice::Command;
 use crate::connection::Connected;
-use crate::error::{ErrorKind, OpError, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::money::payout::{self, PayoutStep};
 use crate::money::release::{TermsFile, Treasury, coverage};
@@ -108,7 +109,7 @@ fn failure(error: FileError, timezone: &str) -> OpError {
     let (kind, message) = match &error {
         FileError::Store(StoreError::Kv(KvError::Refused(why))) => {
             let message = format!("{why}\nAnother command changed a purse meanwhile; repeat this one.");
-            (ErrorKind::Conflict, message)
+            return OpError::contended(printable(&message)).with_cause(error);
         }
         FileError::Store(StoreError::Kv(error)) | FileError::Mandate(MandateError::Kv(error)) => {
             return OpError::from(error.clone()).if_unknown("repeat the command, which is safe");
@@ -118,7 +119,11 @@ fn failure(error: FileError, timezone: &str) -> OpError {
             let message = format!("{error}: winners can be paid until {deadline}; repeat the command then");
             (ErrorKind::Refused, message)
         }
-        FileError::NotBegun(_) => (ErrorKind::NotFound, error.to_string()),
+        &FileError::NotBegun(build) => {
+            let error =
+                OpError::from_cause(ErrorKind::NotFound, error).because(Reason::PayoutsNotBegun { build });
+            return error.advising(Command::ReconcileRun.of(build).with(["--release"]));
+        }
         FileError::Paused(_) => (ErrorKind::Refused, error.to_string()),
         FileError::Store(_)
         | FileError::Mandate(_)

@@ -14,7 +14,7 @@ use super::Treasury;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::money::payout::PayoutsReport;
-use crate::text::local_time;
+use crate::text::{event_title, local_time};
 
 /// Reads the last moment at which a packet of a build can be opened; `None` if that has passed.
 pub async fn last_open(kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<Option<UnixMs>> {
@@ -59,7 +59,7 @@ fn deadline_warning(terms: &Terms, last_open: UnixMs, timezone: &str) -> Option<
     };
     Some(format!(
         "packets of event {} can be opened until {}, after the deadline of its payouts at {}: {fix}",
-        terms.event,
+        event_title(&terms.event, terms.title()),
         local_time(last_open, timezone),
         local_time(terms.deadline_ms, timezone)
     ))

@@ -103,7 +103,7 @@ pub async fn store(kv: &dyn Kv, build: BuildId, set_ms: UnixMs, delay_ms: u64) -
 }
 
 fn contended() -> OpError {
-    OpError::new(ErrorKind::Conflict, "another command changed the delay meanwhile: repeat this one")
+    OpError::contended("another command changed the delay meanwhile: repeat this one")
 }
 
 impl Money {

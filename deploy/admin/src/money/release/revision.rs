@@ -229,7 +229,7 @@ impl Treasury {
             }
             if again?.before != before {
                 let message = "another command changed the payout terms meanwhile: repeat this one";
-                return Err(OpError::new(ErrorKind::Conflict, message));
+                return Err(OpError::contended(message));
             }
 
             let signed = after.clone().sign(&key);

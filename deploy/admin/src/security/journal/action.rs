@@ -67,6 +67,15 @@ pub(super) fn describe(call: &str, request: &str) -> String {
     one_line(&action)
 }
 
+/// Returns the id or code of the sponsor whom a command stops or resumes.
+pub(super) fn sponsor(request: &str) -> Option<String> {
+    let Ok(Step::SetRules { rules, .. }) = serde_json::from_value(complete_fields(request)["step"].clone())
+    else {
+        return None;
+    };
+    rules.keys().find_map(|key| sponsor_of(key)).map(str::to_owned)
+}
+
 fn event_step(step: &Value) -> String {
     match serde_json::from_value(step.clone()) {
         Ok(Step::Pause { .. }) => "pause the event".to_owned(),

@@ -7,7 +7,6 @@ use admin::event::amend::{Recovered, recover, try_recover};
 use clap::Args;
 use serde_json::json;
 use shell::hint::quoted;
-use shell::names;
 use shell::options::Place;
 use shell::output::{Format, print};
 use world::text::grouped;
@@ -54,8 +53,8 @@ pub async fn run(args: RecoverArgs, format: Format) -> Result<()> {
     print(format, &recovered, |_| {
         let out = quoted(&args.out);
         let fetched = grouped(fetched_files);
-        names::show(&format!(
+        format!(
             "{out} holds plan {edition}; {fetched} ticket files came from the nodes.\nUse --build {out} from now on, and back it up."
-        ))
+        )
     })
 }

@@ -5,6 +5,7 @@
 use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
+use admin::advice::{Command, Next};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::Procedure;
@@ -166,7 +167,9 @@ fn postponed(wait: Wait, plan: &FinishPlan) -> OpError {
     if matches!(wait, Wait::Payouts { .. }) && !plan.is_refunded {
         message.push_str(" The sponsors need not wait: `hongbao refund run` refunds them now.");
     }
-    OpError::new(ErrorKind::Unavailable, message)
+    let build = plan.event.build;
+    let error = OpError::new(ErrorKind::Unavailable, message).because(wait.reason(build));
+    error.advising(wait.next(build).unwrap_or_else(|| Next::finish(build, &plan.event.event)))
 }
 
 fn stopped(objection: Objection) -> OpError {
@@ -254,6 +257,10 @@ impl FinishArgs {
         shown["taxes"] = json!(taxes);
         shown["files"] = json!(files);
         shown["next_command"] = json!(next);
+        let delete = Command::EventDelete
+            .of(build.manifest.build)
+            .with(["--archive", &archive_file.to_string_lossy()]);
+        shown["next"] = json!(shell::hint::advise(delete, Some(&self.place.build)));
         let winners = match procedure.pay_limits() {
             Some(_) => format!("hongbao has paid all that did not lapse: do not pay from {WINNERS}."),
             None => format!("hongbao has paid nobody: finance pays the winners from {WINNERS}."),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::advice::Next;
 use admin::api::Accept;
 use admin::config::Cluster;
 use admin::connection::Connected;
@@ -145,6 +146,8 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     shown["dry_run"] = json!(false);
     shown["directory"] = json!(build.path.to_string_lossy());
     shown["next_command"] = json!(next);
+    let finish = Next::finish(build.manifest.build, &summary.event);
+    shown["next"] = json!(shell::hint::advise(finish, Some(&args.build)));
     let launched = format!(
         "{}\nBack up {} now: nobody can be paid or refunded without it.\nAfter the last slot: {next}",
         show_event(&outcome.report),

@@ -1,25 +1,26 @@
-//! Names the next command in an event's life.
+//! Shows the next command in an event's life, with the files that lie near the caller.
 
 use std::path::{Path, PathBuf};
 
+use admin::advice::{Command, Next};
 use admin::api::history::{EventDetails, Stage};
 use admin::connection::Connected;
+use admin::lifecycle::next;
 use admin::lifecycle::wait::{Unpaid, Wait};
 use admin::money::payout;
-use admin::text::{closing_folder, local_time};
-use shell::hint::quoted;
+use admin::text::{closing_folder, local_time, shell_word};
+use shell::hint::{self, Advised, quoted};
 use shell::nearby;
 use shell::options::Target;
 use ticket::id::BuildId;
 use world::disk::RealDisk;
 
-/// The word that stands for a build directory that was not found. `shell::hint` puts it into words.
-const SOMEWHERE: &str = "DIR";
-
 /// The state of an event in a sentence, and the command that follows.
 pub(crate) struct NextStep {
     pub sentence: String,
+    /// The command line, if it is whole.
     pub command: Option<String>,
+    pub advised: Option<Advised>,
 }
 
 /// Returns the command that finishes an event.
@@ -64,64 +65,67 @@ fn slots_sentence(details: &EventDetails) -> String {
     format!("Slot {} runs until {}. Wait until the last slot is over.", slot.id, time(slot.end_ms))
 }
 
+fn state_sentence(details: &EventDetails, wait: Option<Wait>, has_archive: bool) -> String {
+    let summary = &details.summary;
+    if let Some(wait) = wait {
+        let awaits_bank = matches!(wait, Wait::Payouts { cause: Unpaid::BankAnswer, .. });
+        let task = if awaits_bank { " Save the bank's answer as result.xlsx." } else { "" };
+        return format!("It waits: {}.{task}", wait.summary(&summary.timezone));
+    }
+    match summary.state {
+        Stage::Paused if summary.end_ms > Some(details.now_ms) => "It issues no packets.".to_owned(),
+        Stage::Open | Stage::Paused => slots_sentence(details),
+        Stage::Closed => "Its grace period is over.".to_owned(),
+        Stage::Ended => "Its refund is incomplete.".to_owned(),
+        Stage::Refunded if has_archive => {
+            "It is finished. Back up its files before you delete it.".to_owned()
+        }
+        Stage::Refunded => "No archive of it lies here.".to_owned(),
+        Stage::Deleting => "Its deletion is incomplete.".to_owned(),
+        Stage::Deleted => {
+            let archive = details.archive.map(|archive| format!(" {archive}")).unwrap_or_default();
+            format!("Its data is in the archive{archive}.")
+        }
+    }
+}
+
+/// Writes advice as a command line. A `directory` that was not found is a placeholder for `shell::hint`.
+fn command_line(next: &Next, directory: Option<&Path>) -> String {
+    if next.build.is_none() {
+        return next.to_string();
+    }
+    let build = format!("--build {}", directory.map_or_else(|| "DIR".to_owned(), quoted));
+    if !matches!(next.command, Command::EventFinish | Command::EventDelete) {
+        return format!("{next} {build}");
+    }
+    // The manual names the build first for these.
+    let arguments = next.arguments.iter().map(|word| format!(" {}", shell_word(word)));
+    format!("hongbao {} {build}{}", next.command.words(), arguments.collect::<String>())
+}
+
 impl NextStep {
-    /// Chooses the next step. `named` is the value of `--build`.
+    /// Looks for the event's files, and asks for the next step. `named` is the value of `--build`.
     pub async fn of(
         connected: &Connected,
         target: &Target,
         details: &EventDetails,
         named: Option<&Path>,
     ) -> NextStep {
-        let summary = &details.summary;
-        let event = summary.event.clone().unwrap_or_else(|| summary.build.to_string());
+        let build = details.summary.build;
         let places = nearby::places(named);
         let directory = nearby::find_directory(&places, details);
-        let build = directory.as_deref().unwrap_or(Path::new(SOMEWHERE));
-        let archive = find_archive(&places, &event, summary.build);
-        let delete = delete_command(build, archive.as_deref().unwrap_or(Path::new("FILE")));
-        let finish = finish_command(build, &event);
-        let grace = summary.opens_until_ms.filter(|until| details.now_ms <= *until);
-        let mut wait = grace.map(|until_ms| Wait::Grace { until_ms });
-        if wait.is_none() && matches!(summary.state, Stage::Closed | Stage::Refunded) {
-            wait = unpaid(connected, summary.build).await.filter(|_| summary.funds.pending_fen.is_zero());
-        }
-        let (mut sentence, command) = match (summary.state, wait) {
-            (Stage::Open, _) => (slots_sentence(details), finish),
-            (Stage::Paused, _) if summary.end_ms <= Some(details.now_ms) => (slots_sentence(details), finish),
-            (Stage::Paused, _) => {
-                ("It issues no packets.".to_owned(), format!("hongbao resume --event {event}"))
-            }
-            (Stage::Closed | Stage::Refunded, Some(wait)) => {
-                let command = match wait {
-                    Wait::Payouts { cause, .. } => cause.command().replace(SOMEWHERE, &quoted(build)),
-                    Wait::Grace { .. } | Wait::Queue { .. } | Wait::Review { .. } => finish,
-                };
-                let mut sentence = format!("It waits: {}.", wait.summary(&summary.timezone));
-                if matches!(wait, Wait::Payouts { cause: Unpaid::BankAnswer, .. }) {
-                    sentence.push_str(" Save the bank's answer as result.xlsx.");
-                }
-                (sentence, command)
-            }
-            (Stage::Closed, None) => ("Its grace period is over.".to_owned(), finish),
-            (Stage::Ended, _) => ("Its refund is incomplete.".to_owned(), finish),
-            (Stage::Refunded, None) if archive.is_none() => {
-                ("No archive of it lies here.".to_owned(), finish)
-            }
-            (Stage::Refunded, None) => {
-                ("It is finished. Back up its files before you delete it.".to_owned(), delete)
-            }
-            (Stage::Deleting, _) => ("Its deletion is incomplete.".to_owned(), delete),
-            (Stage::Deleted, _) => {
-                let archive = details.archive.map(|archive| format!(" {archive}")).unwrap_or_default();
-                return NextStep { sentence: format!("Its data is in the archive{archive}."), command: None };
-            }
+        let archive = find_archive(&places, &next::id_of(&details.summary), build);
+        let wait = next::wait(details, unpaid(connected, build).await);
+        let mut sentence = state_sentence(details, wait, archive.is_some());
+        let Some(next) = next::step(details, wait, archive.as_deref()) else {
+            return NextStep { sentence, command: None, advised: None };
         };
-        let lacks_directory = directory.is_none() && command.contains("--build");
-        let lacks_archive = archive.is_none() && command.contains("--archive");
-        if lacks_directory || lacks_archive {
-            sentence.push_str(&format!(" Some of its files are not here. The next step is `{command}`."));
-            return NextStep { sentence, command: None };
+        let line = command_line(&next, directory.as_deref());
+        let advised = hint::advise(next, directory.as_deref());
+        if advised.as_ref().is_some_and(|advised| !advised.missing.is_empty()) {
+            sentence.push_str(&format!(" Some of its files are not here. The next step is `{line}`."));
+            return NextStep { sentence, command: None, advised };
         }
-        NextStep { sentence, command: Some(command + &target.options()) }
+        NextStep { sentence, command: Some(line + &target.options()), advised }
     }
 }

@@ -8,10 +8,9 @@ use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::release::{self, ApprovedLimits, Ending, FollowOptions, Followed, Progress, Treasury};
-use admin::text::{local_time, rfc3339, span};
+use admin::text::{event_title, local_time, rfc3339, span};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
-use shell::names;
 use shell::output::{Format, print};
 use shell::progress::Meter;
 use ticket::money::yuan;
@@ -51,7 +50,7 @@ pub(super) async fn run(
         "dry_run": dry_run,
     });
     if dry_run {
-        return print(format, &summary, |_| names::show(&format!("would follow {described}")));
+        return print(format, &summary, |_| format!("would follow {described}"));
     }
     let mut last = None;
     let meter = Meter::lines();
@@ -82,13 +81,16 @@ pub(super) async fn run(
         lines.extend(sums.as_ref().map(sums_text));
         lines.join("\n")
     })?;
-    followed?.verdict().map_err(|error| OpError::new(error.kind, printable(&error.message)))
+    followed?.verdict().map_err(|error| {
+        let message = printable(&error.message);
+        error.with_message(message)
+    })
 }
 
 fn describe(limits: &ApprovedLimits, zone: &str) -> String {
     format!(
         "event {} until {}, up to {} yuan ({})",
-        limits.terms.event,
+        event_title(&limits.terms.event, limits.terms.title()),
         local_time(limits.until, zone),
         yuan(limits.ceiling.get()),
         terms_text(&limits.terms, zone)

@@ -18,6 +18,7 @@ use ticket::sign::VerifyingKey;
 use tokio::time::Instant;
 use world::disk::RealDisk;
 use world::net::TcpNet;
+use world::poll::Poll;
 use world::text::printable;
 
 use super::{NodeView, Operation, change, current, show, try_change, views};
@@ -25,7 +26,6 @@ use crate::cli::dry_run;
 
 /// Time for which the command waits until every node has tried to load a key set. Longer than one attempt.
 const LOADED_WITHIN: Duration = Duration::from_secs(15);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Add {
@@ -149,17 +149,16 @@ impl Add {
 
     /// Returns the nodes' views once each that answers has tried to load the key set.
     async fn first_attempts(&self, connected: &Connected) -> Vec<NodeView> {
-        let began = Instant::now();
+        let mut poll = Poll::within(LOADED_WITHIN);
         loop {
             let views = views(connected).await;
             let have_tried = views.iter().filter_map(|(_, view)| view.as_ref().ok()).all(|view| {
                 let set = self.key_set(view);
                 set.is_some_and(|set| set.loaded_at_ms.is_some() || set.error.is_some())
             });
-            if have_tried || LOADED_WITHIN <= began.elapsed() {
+            if have_tried || !poll.again().await {
                 return views;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 

@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
-use admin::api::{EVENT_FILES, NodeReport, ZoneHealth};
+use admin::api::{NodeReport, ZoneHealth};
 use admin::cluster::health::{self, Advice, Judgements};
+use admin::error::WaitReason;
 use admin::money::payout::unpaid;
 use node::cluster::timekeeper;
 use serde::Serialize;
@@ -390,10 +391,11 @@ impl Findings<'_> {
 
 /// Returns the command that helps a waiting node, and the role that it needs.
 fn remedy(report: &NodeReport) -> (String, Option<PersonRole>) {
-    let replace = format!("kv member replace {}", report.node);
-    match report.waiting_for.as_deref() {
-        Some(EVENT_FILES) => ("deploy status".to_owned(), None),
-        Some(what) if what.contains(&replace) => (format!("{replace} --reason 'new disk'"), Some(Operator)),
+    match report.wait_reason() {
+        Some(WaitReason::EventFiles) => ("deploy status".to_owned(), None),
+        Some(WaitReason::Admission) => {
+            (format!("kv member replace {} --reason 'new disk'", report.node), Some(Operator))
+        }
         _ => ("status".to_owned(), None),
     }
 }

@@ -9,6 +9,7 @@ use admin::api::activity::LinkReport;
 use admin::api::{GroupReport, Judgement, NodeReport, ZoneHealth};
 use admin::cluster::health;
 use admin::config::{CONTROL_GROUP, GroupList, SYSTEM_GROUP};
+use admin::error::WaitReason;
 use serde::Serialize;
 use ticket::control;
 use world::{GroupId, NodeId, ZoneId};
@@ -140,7 +141,7 @@ pub fn hindrance(report: &NodeReport) -> Option<String> {
     if let Some(stopped) = report.groups.iter().find_map(|group| group.stopped.as_ref()) {
         return Some(format!("its storage has stopped ({stopped}): restart it"));
     }
-    let is_unadmitted = waiting_for.contains(&format!("kv member replace {}", report.node));
+    let is_unadmitted = report.wait_reason() == Some(WaitReason::Admission);
     if is_unadmitted || report.groups.iter().all(|group| group.leader.is_some() || group.is_moving) {
         return Some(format!("it waits for {waiting_for}"));
     }

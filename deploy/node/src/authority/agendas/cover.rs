@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use admin::api::Step;
-use admin::money::gate::explained_sum;
 use admin::money::payout::PayoutStep;
+use admin::security::accepted::Accepted;
 use admin::security::agenda::{Agenda, AgendaStep, PayLimits};
 use payment::payout::mandate::Terms;
 use payment::payout::settings::DAY;
@@ -64,8 +64,8 @@ impl Attempt<'_> {
         let is_closed = event.state == EventState::Closed;
         match (step, self.proposal) {
             (AgendaStep::Refund, Proposal::Event(request)) => is_closed && request.step == Step::End,
-            (AgendaStep::Credit, Proposal::Credit { findings, .. }) => {
-                is_closed && accepts_nothing(findings, self.budget)
+            (AgendaStep::Credit, Proposal::Credit { accepted, .. }) => {
+                is_closed && accepts_nothing(accepted, self.budget)
             }
             (AgendaStep::Release(limits) | AgendaStep::Follow(limits), Proposal::Payout(request)) => {
                 let PayoutStep::Release { terms, ceiling, until_ms, accept } = &request.step else {
@@ -101,10 +101,6 @@ impl Attempt<'_> {
 }
 
 /// Returns true if a request names nothing but explained packets, within the share that this ceiling allows.
-fn accepts_nothing(lines: &[String], ceiling: Fen) -> bool {
-    match lines {
-        [] => true,
-        [line] => explained_sum(line).is_some_and(|sum| sum <= explained_max(ceiling)),
-        _ => false,
-    }
+fn accepts_nothing(accepted: &Accepted, ceiling: Fen) -> bool {
+    accepted.findings.is_empty() && accepted.explained.is_none_or(|sum| sum <= explained_max(ceiling))
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use admin::money::payout::{CLOCK_MARGIN, PayoutStep};
+use admin::security::accepted::{Accepted, AcceptedFinding};
 use admin::security::journal::{End, Outcome};
 use kvsvr::testing::LocalKv;
 use payment::payout::mandate::{self, Rider, Scope, Terms};
@@ -55,7 +56,7 @@ async fn a_first_release_that_fails_a_check_creates_no_mandate() {
         terms: Box::new(sound().sign(&finance())),
         ceiling: BUDGET,
         until_ms: Some(until),
-        accept: Vec::new(),
+        accept: Default::default(),
     };
     let mandates = new_mandates(Backend::Wallet);
     for (step, expected) in [
@@ -182,7 +183,7 @@ async fn the_sentence_of_each_deed_names_all_that_it_allows() {
         terms: Box::new(terms(Backend::Wallet).sign(&finance())),
         ceiling: BUDGET,
         until_ms: Some(DEADLINE.plus(DAY)),
-        accept: vec!["row 1".to_owned()],
+        accept: Accepted::new(vec![AcceptedFinding { kind: "row".to_owned(), count: Some(1) }], None),
     };
     let file = Digest::of(b"result");
     for (step, what) in [

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use admin::advice::Command;
 use clap::error::ErrorKind;
 use shell::hint::Invocation;
+use ticket::id::BuildId;
 
 use super::words;
 use crate::cli::command;
 
 const RUNNING: &str = "hongbao refund run --build . --dir gala";
+const BUILD: BuildId = BuildId([7; 16]);
 const OPENING: &str = "`hongbao ";
 const SOURCE_FOLDERS: [&str; 7] = ["access", "base", "deploy", "kvsvr", "payment", "queue", "sim"];
 /// Files and folders that hold no messages.
@@ -155,9 +158,40 @@ fn a_suggestion_for_another_person_or_machine_gets_no_cluster() {
 }
 
 #[test]
-fn every_wait_for_payouts_suggests_a_valid_command() {
+fn a_placeholder_marks_another_build_whatever_words_follow() {
+    let wanted = "`refund run --dir gala` (add the build directory as --build)";
+    assert_eq!(completed(RUNNING, "refund run --build OTHER"), wanted);
+    let own = invocation(RUNNING).complete("`hongbao deploy push` for it");
+    assert_eq!(own, "`hongbao deploy push --build . --dir gala` for it");
+}
+
+#[test]
+fn every_command_that_can_be_advised_exists() {
+    let program = command();
+    for advised in Command::ALL {
+        let found =
+            advised.words().split(' ').try_fold(&program, |command, word| command.find_subcommand(word));
+        assert!(found.is_some_and(|command| !command.has_subcommands()), "{advised:?}");
+    }
+}
+
+#[test]
+fn every_wait_for_payouts_advises_a_whole_command_line() {
     use admin::lifecycle::wait::Unpaid::*;
     for cause in [Payers, Paused, Held, Withdrawals, Export, BankAnswer, OpenOrders, Lapse] {
-        command().try_get_matches_from(words(cause.command())).expect("a command line");
+        let advised = invocation(RUNNING).advise(cause.next(BUILD), Some(Path::new("my build")));
+        assert!(advised.missing.is_empty(), "{advised:?}");
+        assert!(
+            advised.argv.ends_with(&["--build", "my build", "--dir", "gala"].map(str::to_owned)),
+            "{advised:?}"
+        );
+        command().try_get_matches_from(advised.argv).expect("a command line");
     }
+}
+
+#[test]
+fn advice_never_gets_a_directory_that_does_not_hold_its_build() {
+    let advised = invocation(RUNNING).advise(Command::EventDelete.of(BUILD), None);
+    assert_eq!(advised.argv, ["hongbao", "event", "delete", "--dir", "gala"]);
+    assert_eq!(advised.missing, ["--build", "--archive"]);
 }

@@ -9,7 +9,6 @@ use admin::money::payout::rules::PurseRules;
 use clap::Args;
 use kvsvr::api::Kv;
 use serde_json::{Value, json};
-use shell::names;
 use shell::output::{Format, confirm, print, table};
 use ticket::money::{Tally, yuan};
 use ticket::user::Login;
@@ -63,8 +62,12 @@ pub(super) async fn run(Retry { users, all, choice, dry_run, yes }: Retry, forma
         let verb = if dry_run { "would" } else { "will" };
         let mut text = format!("payers {verb} try {stake} again");
         if !plan.skipped.is_empty() {
+            let title = |event: &String| {
+                let payouts = report.builds.iter().find(|payouts| payouts.mandate.terms().event == *event);
+                payouts.map_or_else(|| event.clone(), |payouts| report.title(payouts))
+            };
             let rows = plan.skipped.iter().map(|Skipped { user, event, reason }| {
-                [user.to_string(), names::show_event(event), reason.code().to_owned()]
+                [user.to_string(), title(event), reason.code().to_owned()]
             });
             text += &format!("\nnot retried:\n{}", table(&["user", "event", "reason"], rows));
         }

@@ -15,7 +15,6 @@ use admin::text::event_title;
 use clap::Args;
 use payment::payout::mandate::{Grant, Pause};
 use serde_json::{Value, json};
-use shell::names;
 use shell::output::{Format, columns, print};
 use ticket::money::{Fen, Tally, yuan};
 use world::text::{grouped, printable};
@@ -150,8 +149,7 @@ fn show(status: &Value) -> String {
         let states = payers.iter().map(|payer| format!("{} {}", text(&payer["node"]), text(&payer["state"])));
         let mut lines = vec![format!("payers: {}", states.collect::<Vec<_>>().join(", "))];
         for payer in payers {
-            let warning =
-                |trouble| format!("warning: {}: {}", text(&payer["node"]), names::show(&text(trouble)));
+            let warning = |trouble| format!("warning: {}: {}", text(&payer["node"]), text(trouble));
             lines.extend(list(&payer["troubles"]).iter().map(warning));
         }
         parts.push(lines.join("\n"));

@@ -2,6 +2,7 @@
 //! cannot be done a second time with that approval.
 
 mod agendas;
+mod identities;
 mod payouts;
 
 use std::collections::BTreeMap;

@@ -32,7 +32,7 @@ fn agenda(build: BuildId, steps: Value) -> Value {
     json!({ "build": build, "manifest": MANIFEST, "steps": steps })
 }
 
-fn finish() -> Value {
+pub(super) fn finish() -> Value {
     agenda(
         BUILD,
         json!([{ "close": { "grace_ms": 0 } }, { "release": { "ceiling": 500, "days": 3 } }, "refund"]),
@@ -41,7 +41,7 @@ fn finish() -> Value {
 
 fn release(terms: Terms, ceiling_fen: u64, until_ms: Option<UnixMs>, accept: &[&str]) -> Value {
     let terms = Box::new(terms.sign(&finance()));
-    let accept = accept.iter().map(|line| (*line).to_owned()).collect();
+    let accept = serde_json::from_value(json!(accept)).expect("lines");
     json!(request(PayoutStep::Release { terms, ceiling: Fen::new(ceiling_fen), until_ms, accept }))
 }
 

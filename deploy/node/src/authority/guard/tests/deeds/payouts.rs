@@ -25,7 +25,7 @@ fn finished(scope: Scope) -> Value {
 }
 
 impl Office {
-    async fn paying() -> Office {
+    pub(super) async fn paying() -> Office {
         let office = Office::new(EventState::Open).await;
         office.do_together(PAYOUTS, &release_of(100)).await;
         office

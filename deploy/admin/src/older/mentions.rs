@@ -1,4 +1,4 @@
-//! Finds the ids of events, builds and sponsors in a line of a message.
+//! Finds the ids of events, builds and sponsors in a line of the journal, or of an older node's message.
 //!
 //! Messages write them as `event gala`, `build 5f2a…`, and `sponsor 7` or `sponsor.7`.
 //!
@@ -25,21 +25,21 @@ const ACTIVATION: &str = "active event: ";
 const PUNCTUATION: [char; 6] = [',', ':', ';', '.', ')', '\n'];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Subject<'a> {
+pub(crate) enum Subject<'a> {
     /// An event's id, and its build if that follows at once.
     Event(&'a str, Option<BuildId>),
     Build(BuildId),
     Sponsor(u32),
 }
 
-pub(super) struct Mention<'a> {
+pub(crate) struct Mention<'a> {
     pub subject: Subject<'a>,
     /// The id's bytes in the line.
     pub place: Range<usize>,
 }
 
 /// Returns the ids that have no name beside them, in order.
-pub(super) fn find(line: &str) -> Vec<Mention<'_>> {
+pub(crate) fn find(line: &str) -> Vec<Mention<'_>> {
     let mut mentions = Vec::new();
     if line.starts_with('│') {
         return mentions;

@@ -1,0 +1,106 @@
+//! The command that hongbao advises next, as data. Programs and the simulator follow it; people read the message.
+//!
+//! Invariant: advice never consents to anything. It has no `--yes`, `--force` or `--accept`, and no reason.
+//!
+//! Not here: the caller's directories and cluster, which `shell::hint` adds.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use ticket::id::BuildId;
+
+use crate::text::{closing_name, shell_word};
+
+/// A command to run next.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Next {
+    pub command: Command,
+    /// The build whose directory the command takes as `--build`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<BuildId>,
+    /// The words that follow the command, unquoted.
+    #[serde(default)]
+    pub arguments: Vec<String>,
+}
+
+/// Declares [`Command`], so that each command's words stand once.
+macro_rules! commands {
+    ($($variant:ident = $words:literal,)+) => {
+        /// A command that can be advised. Its name in JSON is its words on the command line.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Command {
+            $(#[serde(rename = $words)] $variant,)+
+        }
+
+        impl Command {
+            pub const ALL: &[Command] = &[$(Command::$variant,)+];
+
+            /// Returns the words that follow `hongbao`.
+            pub fn words(self) -> &'static str {
+                match self {
+                    $(Command::$variant => $words,)+
+                }
+            }
+        }
+    };
+}
+
+commands! {
+    Approve = "approve",
+    DeployPush = "deploy push",
+    EventArchive = "event archive",
+    EventDelete = "event delete",
+    EventFinish = "event finish",
+    MoneyCatchUp = "money catch-up",
+    PayoutExport = "payout export",
+    PayoutImport = "payout import",
+    PayoutLapse = "payout lapse",
+    PayoutReaddress = "payout readdress",
+    PayoutStatus = "payout status",
+    QueuePeek = "queue peek",
+    ReconcileRun = "reconcile run",
+    RefundRun = "refund run",
+    Resume = "resume",
+    Status = "status",
+    ZoneRestore = "zone restore",
+}
+
+impl Command {
+    /// Advises this command with a build's directory.
+    pub fn of(self, build: BuildId) -> Next {
+        Next { build: Some(build), ..Next::from(self) }
+    }
+
+    /// Advises this command with these arguments.
+    pub fn with<W: ToString>(self, arguments: impl IntoIterator<Item = W>) -> Next {
+        Next::from(self).with(arguments)
+    }
+}
+
+impl From<Command> for Next {
+    fn from(command: Command) -> Next {
+        Next { command, build: None, arguments: Vec::new() }
+    }
+}
+
+impl Next {
+    /// Advises `event finish` for the event with this id.
+    pub fn finish(build: BuildId, event: &str) -> Next {
+        Command::EventFinish.of(build).with(["--out", &closing_name(event)])
+    }
+
+    /// Appends arguments.
+    #[must_use]
+    pub fn with<W: ToString>(mut self, arguments: impl IntoIterator<Item = W>) -> Next {
+        self.arguments.extend(arguments.into_iter().map(|word| word.to_string()));
+        self
+    }
+}
+
+/// Writes the command line without its build directory, quoted for a shell.
+impl fmt::Display for Next {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "hongbao {}", self.command.words())?;
+        self.arguments.iter().try_for_each(|word| write!(f, " {}", shell_word(word)))
+    }
+}

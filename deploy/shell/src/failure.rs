@@ -1,0 +1,31 @@
+//! Reports the error with which a command ends.
+//!
+//! Invariant: standard output holds only results, since some commands print one before they fail. With `-o json`
+//! the error is the last line of standard error.
+
+use std::process::ExitCode;
+
+use admin::error::{OpError, Reason};
+use serde_json::json;
+
+use crate::output::Format;
+use crate::{exit, hint, names, pipes};
+
+/// Prints an error, and returns its exit code.
+pub fn report(failure: &OpError, format: Format) -> ExitCode {
+    // A cluster that has just failed to answer is not asked for names.
+    let lacks_names = failure.reason() == Some(&Reason::OlderNode) && !failure.is_transient();
+    let message = if lacks_names { names::show(&failure.message) } else { failure.message.clone() };
+    for line in message.lines() {
+        eprintln!("hongbao: {line}");
+    }
+    if format == Format::Json {
+        let mut body = failure.to_body();
+        body.error.message = hint::complete(&message);
+        if let Some(advised) = failure.next().and_then(|next| hint::advise(next.clone(), None)) {
+            body.error.next = Some(json!(advised));
+        }
+        pipes::write_error_verbatim(&format!("{}\n", json!(body)));
+    }
+    exit::code(failure.kind)
+}

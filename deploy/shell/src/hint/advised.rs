@@ -1,0 +1,62 @@
+//! Turns the advice of a library or a node into a command line for this caller.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use admin::advice::{Command, Next};
+use admin::event::distribute::BuildDir;
+use serde::Serialize;
+use ticket::id::BuildId;
+use world::disk::RealDisk;
+
+use super::{Invocation, missing_arguments, running};
+
+const BUILD: &str = "--build";
+
+/// The `next` of a command's JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Advised {
+    #[serde(flatten)]
+    pub next: Next,
+    /// The command line, word by word, with the caller's cluster and build directory.
+    pub argv: Vec<String>,
+    /// The options and arguments that the caller has to add, such as `--reason`.
+    pub missing: Vec<String>,
+}
+
+impl Invocation {
+    /// Completes advice. `directory` is that of its build; by default the caller's own, if that holds the build.
+    pub fn advise(&self, next: Next, directory: Option<&Path>) -> Advised {
+        let mut words: Vec<String> = next.command.words().split(' ').map(str::to_owned).collect();
+        words.extend(next.arguments.iter().cloned());
+        let mut missing = Vec::new();
+        if let Some(build) = next.build {
+            match directory.or_else(|| self.directory_of(build)) {
+                Some(directory) => words.extend([BUILD.to_owned(), directory.display().to_string()]),
+                None => missing.push(BUILD.to_owned()),
+            }
+        }
+        let program = (self.program)();
+        let borrowed: Vec<&str> = words.iter().map(String::as_str).collect();
+        // Another person approves, in another shell.
+        let cluster = self.cluster_for(&program, &borrowed).filter(|_| next.command != Command::Approve);
+        if let Some((long, path)) = cluster {
+            words.extend([format!("--{long}"), path.display().to_string()]);
+        }
+        let required = missing_arguments(program, words.iter().cloned()).unwrap_or_default();
+        missing.extend(required.into_iter().filter(|argument| next.build.is_none() || argument != BUILD));
+        words.insert(0, "hongbao".to_owned());
+        Advised { next, argv: words, missing }
+    }
+
+    fn directory_of(&self, build: BuildId) -> Option<&Path> {
+        let directory = self.build.as_deref()?;
+        let own = BuildDir::load(Arc::new(RealDisk), directory).ok()?;
+        (own.manifest.build == build).then_some(directory)
+    }
+}
+
+/// Completes advice for the running command. Returns `None` outside the program `hongbao`.
+pub fn advise(next: Next, directory: Option<&Path>) -> Option<Advised> {
+    Some(running()?.advise(next, directory))
+}
