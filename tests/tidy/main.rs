@@ -2,13 +2,14 @@
 //!
 //! This file checks the shape of the tree: its crates, which may depend on which, and what must be pure.
 //! The other files check circular dependencies within a crate (`circles.rs`), `lengths.rs`, `links.rs`, file
-//! `names.rs`, the tests that `make test` leaves out (`tiers.rs`), and records that nothing writes
-//! (`writers.rs`).
+//! `names.rs`, code that reads `sentences.rs`, the tests that `make test` leaves out (`tiers.rs`), and records
+//! that nothing writes (`writers.rs`).
 
 mod circles;
 mod lengths;
 mod links;
 mod names;
+mod sentences;
 mod source;
 mod tiers;
 mod writers;
@@ -144,6 +145,7 @@ const PURE: &[&str] = &[
     "payment/src/payout/payer/decide",
     "payment/src/payout/user_limit",
     "payment/src/payout/payer/gate.rs",
+    "deploy/admin/src/lifecycle/next",
     "deploy/admin/src/money/gate.rs",
     "deploy/admin/src/money/payout/rules",
     "payment/src/settle/check.rs",
