@@ -56,10 +56,6 @@ impl AccountKind {
         [Escrow, Pending, Payable, Refunded, Sponsor]
     };
 
-    /// The former name of [`AccountKind::Pending`].
-    #[allow(non_upper_case_globals, reason = "it stands for a variant")]
-    pub const Held: AccountKind = AccountKind::Pending;
-
     pub(crate) fn from_u8(number: u8) -> Option<AccountKind> {
         AccountKind::ALL.get(usize::from(number).checked_sub(1)?).copied()
     }

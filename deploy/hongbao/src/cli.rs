@@ -334,7 +334,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Cluster(command) => cluster::run(command, format),
         Command::Node(command) => Box::pin(nodes::run(command, format)).await,
         Command::Serve { cluster, node, insecure } => {
-            Box::pin(node::run_with(&cluster, node, insecure, Some(monitor::office::site))).await
+            Box::pin(node::run_with(&cluster, node, insecure, Some(office::site))).await
         }
         Command::Plan(command) => Box::pin(plan::run(command, format)).await,
         Command::Drill { words } => drill::run(&words, format),

@@ -53,7 +53,7 @@ export const WORDS = {
   'error.conflict': ['Somebody has changed this meanwhile. Look at it again.', '内容已被他人修改，请重新查看。'],
   'error.guard': ['A safety check has stopped this.', '操作未通过安全检查。'],
   'error.unverified': ['The data fails a check. Tell an operator.', '数据校验未通过，请联系运维。'],
-  'error.unavailable': ['The cluster does not answer. Try again, or open the office of another zone.', '集群暂无应答。请重试，或打开其他园区的工作台。'],
+  'error.unavailable': ['The cluster does not answer. Try again, or open the office of another zone.', '集群暂无应答。请重试，或打开其他可用区的工作台。'],
   'error.unknown': ['No answer came, so this may have taken effect. Check its state before you repeat it.', '未收到应答，操作可能已生效。请先查看状态再重试。'],
   'error.error': ['Something went wrong. Tell an operator.', '出现错误，请联系运维。'],
 
@@ -94,7 +94,7 @@ export const WORDS = {
   'fact.asked_by': ['Requested by', '申请人'],
   'fact.asked': ['Requested at', '申请时间'],
   'fact.expires': ['Valid until', '有效期至'],
-  'fact.event': ['Event id', '活动代号'],
+  'fact.event': ['Event id', '活动编号'],
   'fact.id': ['Number', '编号'],
   'fact.reason': ['The requester’s reason', '申请人说明'],
 

@@ -74,11 +74,6 @@ impl TimeError {
             TimeError::Before1970 => "correct the year",
         }
     }
-
-    /// The former name of [`Self::hint`].
-    pub fn cure(self) -> &'static str {
-        self.hint()
-    }
 }
 
 /// A time as it was written, before a time zone is applied.

@@ -22,7 +22,7 @@ use access::records;
 use futures_util::future::BoxFuture;
 use kvsvr::api::{Kv, KvError};
 use payment::payout::mandate::{Scope, SignedTerms, Terms};
-use payment::payout::release::Releaser;
+use payment::payout::releaser::Releaser;
 use payment::payout::settings::{Backend, Settings};
 use payment::payout::store::{self, StoreError};
 use payment::reconcile::Sources;

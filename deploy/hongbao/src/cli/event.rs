@@ -143,7 +143,7 @@ pub(super) fn moment(text: &str, planned: UnixMs, zone: &str) -> Result<UnixMs> 
     at.map_err(|error| {
         let cure = match error {
             TimeError::Unreadable => "write it like 20:15, \"2027-02-06 20:15\", +5m or -1d",
-            _ => error.cure(),
+            _ => error.hint(),
         };
         OpError::new(ErrorKind::Invalid, format!("{text:?} {}: {cure}", error.message()))
     })
@@ -263,7 +263,8 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
         let of_kind = books.iter().filter(|(account, _)| account.kind == kind);
         yuan(u64::try_from(of_kind.map(|(_, balance)| i128::from(balance)).sum::<i128>()).unwrap_or(0))
     };
-    let [credited, waiting, left] = [AccountKind::Payable, AccountKind::Held, AccountKind::Escrow].map(sum);
+    let [credited, waiting, left] =
+        [AccountKind::Payable, AccountKind::Pending, AccountKind::Escrow].map(sum);
     let money = format!(
         "{credited} yuan are credited, {waiting} yuan wait for crediting, {left} yuan are in packets that nobody has opened"
     );

@@ -9,8 +9,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep};
-use admin::connection::{Connected, REPORT_WITHIN};
+use admin::connection::Connected;
 use admin::error::{ErrorKind, Result};
+use admin::event::resource_copies;
 use admin::event::resources::{Published, ResourceDir, change};
 use clap::{Subcommand, value_parser};
 use serde_json::json;
@@ -26,8 +27,6 @@ use world::text::grouped;
 use super::dry_run;
 use super::event::{duration, in_ms};
 
-/// Time that a node may take to read all of its files.
-const VERIFY_WITHIN: Duration = Duration::from_secs(60);
 const MBIT_BYTES: u64 = 125_000;
 
 #[derive(Debug, Subcommand)]
@@ -220,31 +219,21 @@ fn warn(published: &Published, dry_run: bool) {
 
 /// Returns the complete versions of each node, and a line for each version that a node lacks. If `reads` is
 /// true, the nodes verify all of their files first.
-pub(super) async fn held(
+async fn held(
     connected: &Connected,
     record: &ResourceRecord,
     reads: bool,
 ) -> (BTreeMap<NodeId, BTreeSet<u32>>, Vec<String>) {
-    let (path, within) =
-        if reads { ("/v1/resources/verified", VERIFY_WITHIN) } else { ("/v1/resources/held", REPORT_WITHIN) };
-    let mut nodes = BTreeMap::new();
-    let mut lacks = Vec::new();
-    let asked = connected.cluster.nodes_with_files();
-    for (node, answer) in connected.ask_all::<BTreeSet<u32>>(&asked, path, within).await {
-        match answer {
-            Ok(held) => {
-                let missing = record.versions.keys().filter(|version| !held.contains(*version));
-                lacks.extend(missing.map(|version| {
-                    let fix = format!("repeat `hongbao resource publish DIR --version {version}`");
-                    format!("{node} lacks files of version {version}: {fix}")
-                }));
-                nodes.insert(node, held);
-            }
-            Err(error) if reads => lacks.push(format!("{}: repeat this command later", error.of(node))),
-            Err(error) => eprintln!("hongbao: {}", error.of(node)),
+    let copies = resource_copies::ask(connected, record, reads).await;
+    let mut lacks = copies.lacks;
+    for error in copies.unanswered {
+        if reads {
+            lacks.push(format!("{error}: repeat this command later"));
+        } else {
+            eprintln!("hongbao: {error}");
         }
     }
-    (nodes, lacks)
+    (copies.versions, lacks)
 }
 
 async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use admin::api::activity::LinkReport;
 use admin::config::{Cluster, Node};
-pub use admin::doctor::warnings::clock_warning as warning;
+use admin::doctor::warnings::clock_warning;
 use admin::http::{HttpClient, admin_call, client_of};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -95,7 +95,7 @@ impl Timekeeper {
 
     fn report(&mut self) {
         let uptime = self.clock.uptime();
-        let wrong = warning(self.clock.wall_ahead_ms());
+        let wrong = clock_warning(self.clock.wall_ahead_ms());
         match (wrong, self.warned) {
             (Some(wrong), warned) if warned.is_none_or(|at| at + WARN_EVERY <= uptime) => {
                 tracing::warn!("{wrong}");

@@ -235,7 +235,7 @@ impl LaunchArgs {
         lines.extend(
             self.follow.then(|| format!("To pay its winners as it is, run `{}`.", self.follow_command())),
         );
-        OpError { message: lines.join("\n"), ..error }
+        error.with_message(lines.join("\n"))
     }
 
     /// Returns the single command that pays as `--follow` does.

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use admin::api::{NodeReport, ZoneHealth};
 use admin::cluster::health::{self, Advice, Judgements};
+use admin::doctor::warnings::{WARN_DAYS, clock_warning};
 use admin::error::WaitReason;
 use admin::money::payout::unpaid;
-use node::cluster::timekeeper;
 use serde::Serialize;
 use ticket::control::EventState;
 use ticket::rules::Degrade;
@@ -23,7 +23,7 @@ use super::zones::{LinkState, NodeState, NodeView, Reports, ZoneState, ZoneView}
 use super::{Freshness, Observed, Picture, Setting};
 
 /// Number of days before a certificate's expiry at which warnings begin.
-pub const CERTIFICATE_WARN_DAYS: u64 = 30;
+pub const CERTIFICATE_WARN_DAYS: u64 = WARN_DAYS;
 const DAY: Duration = Duration::from_secs(86_400);
 const QUEUE_AGE_MS_MAX: u64 = 60_000;
 /// Number of seconds for which a failure or a shed call stays a problem, so that it can be read.
@@ -365,7 +365,7 @@ impl Findings<'_> {
         let nodes_where = |is_so: &dyn Fn(&NodeReport) -> bool| -> Vec<NodeId> {
             reports.values().filter(|report| is_so(report)).map(|report| report.node).collect()
         };
-        let wrong = nodes_where(&|report| timekeeper::warning(report.wall_ahead_ms).is_some());
+        let wrong = nodes_where(&|report| clock_warning(report.wall_ahead_ms).is_some());
         if let Some(first) = wrong.first().copied() {
             let names = names(wrong);
             let text = [&*format!("The clock is wrong on {names}."), &*format!("{names} 的时钟不准。")];

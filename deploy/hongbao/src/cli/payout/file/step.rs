@@ -13,6 +13,7 @@ use shell::options::Place;
 use ticket::money::yuan;
 use world::text::grouped;
 
+pub(super) use crate::cli::dry_run::DRY_RUN;
 use crate::cli::event::Consent;
 
 /// Purses that the text for people names for each reason.
@@ -80,4 +81,3 @@ pub(super) fn left_out(purses: &LeftOut, why: &str) -> Vec<String> {
 
 pub(super) const STOPPED: &str = "whose purses are unsigned or stopped; see `hongbao payout show` or, after \
                                   a restore, repeat `hongbao money catch-up`";
-pub(super) const DRY_RUN: &str = "dry run: nothing was changed";
