@@ -58,8 +58,8 @@ impl FromStr for Target {
         let zone = text.parse().ok().map(Target::Zone);
         let node = text.parse().ok().map(Target::Node);
         let found = places.chain(zone).chain(node).find(|place| place.to_string() == text);
-        let cure = "write a zone (a), a node (b2), crowd, operator or bank";
-        found.ok_or_else(|| format!("{text:?} is not a valid target: {cure}"))
+        let hint = "write a zone (a), a node (b2), crowd, operator or bank";
+        found.ok_or_else(|| format!("{text:?} is not a valid target: {hint}"))
     }
 }
 

@@ -29,7 +29,7 @@ use crate::text::normalized;
 mod command;
 
 /// Advice to append to the error about a key that cannot be read.
-pub const CURE: &str =
+pub const HINT: &str =
     "if it is wrapped, set HONGBAO_UNWRAP (on a node: unwrap_command) to the command that unwraps it";
 
 /// Kind of the errors of an unwrap command. They may be temporary, for example while a KMS is down.
@@ -146,9 +146,9 @@ pub fn wrapped_by(command: Option<&str>, text: &str) -> io::Result<Text> {
     let Some(command) = command else { return Ok(Zeroizing::new(text.as_bytes().to_vec())) };
     let file = persons_command(command)?.run("wraps", text.as_bytes())?;
     if is_plain(&file) || WRAPPED_BYTES_MAX < file.len() {
-        let cure =
+        let hint =
             "it must read the key from standard input, encrypt it, and write the result to standard output";
-        return Err(io::Error::other(format!("the command that wraps keys gives no wrapped key: {cure}")));
+        return Err(io::Error::other(format!("the command that wraps keys gives no wrapped key: {hint}")));
     }
     Ok(file)
 }

@@ -158,7 +158,7 @@ impl Default for Listeners {
 
 /// Describes a parse error, with the fix for a missing or unknown key.
 fn unreadable(path: &Path, text: &str, error: &toml::de::Error) -> OpError {
-    let cure = match error.message() {
+    let hint = match error.message() {
         _ if former::is_former(text) => {
             "\nIf a program older than release 0.1.0 used this file, stop every node and run `hongbao migrate`.\n\
              Otherwise note that Raft has a port of its own: give each node one, like raft = \"HOST:7005\""
@@ -172,7 +172,7 @@ fn unreadable(path: &Path, text: &str, error: &toml::de::Error) -> OpError {
         _ => "",
     };
     let error = error.to_string();
-    OpError::new(ErrorKind::Invalid, format!("{}: {}{cure}", path.display(), error.trim_end()))
+    OpError::new(ErrorKind::Invalid, format!("{}: {}{hint}", path.display(), error.trim_end()))
 }
 
 /// Returns `Unavailable` if an unwrap command failed, so that the node is restarted, and else `Denied`.
@@ -191,7 +191,7 @@ pub fn read_secret(disk: &dyn Disk, path: &Path) -> Result<String> {
     let text = text.context(kind, doing())?;
     let text = str::from_utf8(&text).ok().filter(|_| wrap::is_plain(&text));
     let text = text.ok_or_else(|| {
-        format!("it holds neither a key nor a token of at most 64 characters; {}", wrap::CURE)
+        format!("it holds neither a key nor a token of at most 64 characters; {}", wrap::HINT)
     });
     Ok(text.context(ErrorKind::Invalid, doing())?.trim().to_owned())
 }
@@ -237,9 +237,9 @@ impl Cluster {
             );
         }
         if self.tls_dir.is_some() && !is_name(&self.name) {
-            let cure =
+            let hint =
                 "use letters, digits and ._@- only, and keep the old one as `id` if the cluster holds data";
-            return Err(format!("name: it appears in certificates, so {cure}"));
+            return Err(format!("name: it appears in certificates, so {hint}"));
         }
         let mut ids = BTreeSet::new();
         let mut addresses = BTreeSet::new();
@@ -345,8 +345,8 @@ impl Cluster {
         let Some(folder) = &self.tls_dir else { return Ok(None) };
         let tls = Tls::load(Arc::new(RealDisk), folder, name, &self.name, plain_too);
         let kind = kind_of(&tls);
-        let cure = if kind == ErrorKind::Denied { " (`hongbao tls issue` makes certificates)" } else { "" };
-        Ok(Some(tls.context(kind, format_args!("loading certificates{cure}"))?))
+        let hint = if kind == ErrorKind::Denied { " (`hongbao tls issue` makes certificates)" } else { "" };
+        Ok(Some(tls.context(kind, format_args!("loading certificates{hint}"))?))
     }
 
     /// Returns the network over which commands reach the nodes.

@@ -135,14 +135,14 @@ impl Connected {
     }
 
     /// Sends a command that carries an operation id, and retries at any node until its outcome is known.
-    /// `cure` tells the operator how to check an outcome that stays unknown. A `dry_run` is sent once. Fails
+    /// `hint` tells the operator how to check an outcome that stays unknown. A `dry_run` is sent once. Fails
     /// as [`Connected::call_any`] does.
     pub async fn command<T: DeserializeOwned>(
         &self,
         after: impl Fn(NodeId) -> bool,
         path: &str,
         (request, dry_run): (&impl Serialize, bool),
-        cure: &str,
+        hint: &str,
     ) -> Result<T> {
         let body = json_body(request)?;
         let started = Instant::now();
@@ -157,7 +157,7 @@ impl Connected {
                 kind = ErrorKind::Unknown;
             }
             if REPEATED_FOR <= started.elapsed() {
-                return Err(error.with_kind(kind).if_unknown(cure));
+                return Err(error.with_kind(kind).if_unknown(hint));
             }
             tokio::time::sleep(AGAIN_AFTER).await;
         }

@@ -279,7 +279,7 @@ pub async fn rule_warnings(connected: &Connected, event: &EventRecord, now: Unix
     let warnings = courses.into_iter().filter_map(|(rule, course)| {
         let rule = codes.apply(&rule);
         let value = value_text(&course.first()?.1);
-        let cure = match rule.strip_prefix("switch.") {
+        let hint = match rule.strip_prefix("switch.") {
             Some(name) if value == "off" => format!("`hongbao switch set {name} on`"),
             None if rule == "degrade" && value != "L0" => "`hongbao degrade set L0`".to_owned(),
             None if value == STOPPED => {
@@ -289,7 +289,7 @@ pub async fn rule_warnings(connected: &Connected, event: &EventRecord, now: Unix
         };
         let subject = sponsor_of(&rule).map_or_else(|| rule.clone(), |id| format!("sponsor {id}"));
         let until = course.get(1).map(|(at, _)| format!("{} or ", local_time(*at, &event.timezone)));
-        Some(format!("{subject} is {value} until {}{cure}", until.unwrap_or_default()))
+        Some(format!("{subject} is {value} until {}{hint}", until.unwrap_or_default()))
     });
     warnings.collect()
 }

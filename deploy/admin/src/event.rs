@@ -66,7 +66,7 @@ impl EventReport {
 pub fn change(connected: &Connected, request: EventRequest) -> BoxFuture<'_, Result<EventOutcome>> {
     Box::pin(async move {
         let request = EventRequest { operation: operation_name()?, ..request };
-        let cure = "check `hongbao rules history` before you repeat it";
-        connected.command(|_| false, "/v1/event", (&request, request.dry_run), cure).await
+        let hint = "check `hongbao rules history` before you repeat it";
+        connected.command(|_| false, "/v1/event", (&request, request.dry_run), hint).await
     })
 }

@@ -314,8 +314,8 @@ fn log_filter(wish: Option<OsString>, default: &str) -> Result<EnvFilter> {
     // A single word that is not a level would name a module, and silence all others.
     let is_plain = |part: &str| !part.is_empty() && part.parse::<LevelFilter>().is_ok();
     let is_known = text.split(',').all(|part| part.contains(['=', '[']) || is_plain(part));
-    let cure = "use error, warn, info, debug, trace or off, or give modules a level, as in info,kvsvr=debug";
-    let wrong = format!("{LOG_VARIABLE}={wish:?} is not a valid log filter: {cure}");
+    let fix = "use error, warn, info, debug, trace or off, or give modules a level, as in info,kvsvr=debug";
+    let wrong = format!("{LOG_VARIABLE}={wish:?} is not a valid log filter: {fix}");
     EnvFilter::try_new(text).ok().filter(|_| is_known).context(ErrorKind::Invalid, wrong)
 }
 

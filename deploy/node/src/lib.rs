@@ -67,8 +67,8 @@ pub async fn run_with(
     let tls = cluster.tls(&id.to_string(), insecure)?;
     ErrorKind::Denied.unless(tls.is_some() || insecure, || {
         let why = "anyone who reaches a port could read and change everything";
-        let cure = "create them with `hongbao tls` and set tls_dir in cluster.toml, or start with --insecure";
-        format!("there are no certificates, so {why}: {cure}")
+        let hint = "create them with `hongbao tls` and set tls_dir in cluster.toml, or start with --insecure";
+        format!("there are no certificates, so {why}: {hint}")
     })?;
     if let Some(tls) = &tls {
         check_roles(cluster.node(id)?, tls.certificate().subject(&cluster.name))?;
@@ -80,8 +80,8 @@ pub async fn run_with(
     }
     ErrorKind::Denied.unless(cluster.admin_token(&RealDisk)?.is_some() || insecure, || {
         let why = "anyone who reaches the admin port could operate the cluster";
-        let cure = "set admin_token_file in cluster.toml, or start with --insecure";
-        format!("there is no admin token, so {why}: {cure}")
+        let hint = "set admin_token_file in cluster.toml, or start with --insecure";
+        format!("there is no admin token, so {why}: {hint}")
     })?;
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;

@@ -176,8 +176,8 @@ fn contradicts(workbook: &[u8], script: &Script) -> bool {
 
 fn overridden(workbook: &str, script: &str) -> PlanError {
     let message = format!("its timetable and settings are not used, and {script} says something else");
-    let cure = "delete those sheets, or name the workbook with --script to use them";
-    PlanError::new(workbook, 1, message, cure).zh(
+    let hint = "delete those sheets, or name the workbook with --script to use them";
+    PlanError::new(workbook, 1, message, hint).zh(
         format!("工作簿里的时间表和活动设置不会生效，实际以 {script} 为准，而两者不一致"),
         "请删除这些工作表；如要使用它们，请用 --script 指定这个工作簿",
     )
@@ -221,8 +221,8 @@ fn check_shares(budget: &Budget, script: &Script, file: &InputFile) {
             let name = kind.as_str();
             let Some(parts) = scheme.share.get(kind) else {
                 let message = format!("scheme {id:?} has no share.{name}, but the budget has {name} packets");
-                let cure = format!("add share.{name} with percentages that add up to 100");
-                file.note(scheme.line, message, cure);
+                let hint = format!("add share.{name} with percentages that add up to 100");
+                file.note(scheme.line, message, hint);
                 continue;
             };
             let sum: u64 = parts.iter().map(|part| u64::from(*part)).sum();
@@ -244,8 +244,8 @@ fn check_money(budget: &Budget, script: &Script, findings: &mut Findings) {
     }
     for batch in budget.batches.iter().filter(|batch| batch.max > most) {
         let message = format!("max_yuan {} is more than seal.key_budget_yuan {most}", batch.max);
-        let cure = "lower max_yuan, or raise key_budget_yuan in the script";
-        let fault = Fault::new(message, cure).zh(
+        let hint = "lower max_yuan, or raise key_budget_yuan in the script";
+        let fault = Fault::new(message, hint).zh(
             format!("最大金额 {} 超过脚本中的 key_budget_yuan（{most}）", batch.max),
             "请降低前者，或提高后者",
         );
@@ -261,8 +261,8 @@ fn warn_of_late_funding(budget: &Budget, script: &Script, findings: &mut Finding
     late.sort_by_key(|batch| batch.line);
     for batch in late {
         let message = format!("funded_on {} is after the event's start on {first_day}", batch.funded_on);
-        let cure = "correct the date, or make sure that the money arrives before its packets go out";
-        let fault = Fault::new(message, cure).zh(
+        let hint = "correct the date, or make sure that the money arrives before its packets go out";
+        let fault = Fault::new(message, hint).zh(
             format!("到账日期 {} 晚于活动开始的 {first_day}", batch.funded_on),
             "请改正日期，或确保资金在发放前到账",
         );
@@ -340,17 +340,17 @@ fn limits(budget: &Budget, script: &Script, warn: &mut impl FnMut(usize, Fault))
     let line = script.event.limits_line;
     if reachable < u64::from(most) {
         let all = format!("{each} from each of {sponsors} sponsors allows only {reachable} packets");
-        let cure = format!("lower claims_per_user to {reachable}, or raise claims_per_user_per_sponsor");
-        let fault = Fault::new(format!("claims_per_user is {most}, but {all}"), cure).zh(
+        let hint = format!("lower claims_per_user to {reachable}, or raise claims_per_user_per_sponsor");
+        let fault = Fault::new(format!("claims_per_user is {most}, but {all}"), hint).zh(
             format!("每人最多 {most} 个红包，但 {sponsors} 个赞助商各限 {each} 个，只能领到 {reachable} 个"),
             "请调整这两项上限",
         );
         warn(line, fault);
     }
     if each > most {
-        let cure = format!("lower it to {most} or less, leave it out, or raise claims_per_user");
+        let hint = format!("lower it to {most} or less, leave it out, or raise claims_per_user");
         let all = format!("a user gets {most} packets in all");
-        let fault = Fault::new(format!("claims_per_user_per_sponsor is {each}, but {all}"), cure)
+        let fault = Fault::new(format!("claims_per_user_per_sponsor is {each}, but {all}"), hint)
             .zh(format!("每个赞助商限 {each} 个红包，但每人总共只能领 {most} 个"), "请调整这两项上限");
         warn(line, fault);
     }
@@ -371,8 +371,8 @@ fn exposures(pages: &[Page], warn: &mut impl FnMut(usize, Fault)) {
             let shown = kept / u128::from(first.weight);
             let shown =
                 format!("its weight gives it only {shown} by the time page {:?} reaches {least}", first.id);
-            let cure = "give the pages weights in proportion to their exposures";
-            let fault = Fault::new(format!("{promise}, but {shown}"), cure).zh(
+            let hint = "give the pages weights in proportion to their exposures";
+            let fault = Fault::new(format!("{promise}, but {shown}"), hint).zh(
                 format!("页面 {:?} 承诺曝光 {exposures} 次，但与 {:?} 相比权重偏低", page.id, first.id),
                 "请使权重与承诺曝光量成比例",
             );

@@ -75,8 +75,8 @@ impl Reader<'_> {
         self.text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
     }
 
-    fn wrong(&mut self, at: usize, what: impl Display, cure: &str) {
-        self.errors.push((self.line(at), format!("{what}: {cure}")));
+    fn wrong(&mut self, at: usize, what: impl Display, hint: &str) {
+        self.errors.push((self.line(at), format!("{what}: {hint}")));
     }
 
     fn file(&mut self) -> Option<Drill> {
@@ -138,8 +138,8 @@ impl Reader<'_> {
             let at = id.span().start;
             let id = id.get_ref();
             if !INVARIANTS.contains(&id.as_str()) {
-                let cure = format!("choose from {}", INVARIANTS.join(", "));
-                self.wrong(at, format!("there is no invariant {id:?}"), &cure);
+                let hint = format!("choose from {}", INVARIANTS.join(", "));
+                self.wrong(at, format!("there is no invariant {id:?}"), &hint);
             } else if !judged.contains(id) {
                 let what = format!("{id} cannot be checked in slots of {} ms", setting.slots.length_ms);
                 self.wrong(at, what, "use slots of at least 10 s, or remove it from `must_hold`");
@@ -202,8 +202,8 @@ impl Reader<'_> {
         let name = table.get("kind").and_then(Value::as_str).unwrap_or_default();
         let Some(row) = Kind::TABLE.iter().find(|row| row.name == name) else {
             let names: Vec<&str> = Kind::TABLE.iter().map(|row| row.name).collect();
-            let cure = format!("did you mean {:?}?", nearest(&names, name));
-            self.wrong(place, format!("there is no fault kind {name:?}"), &cure);
+            let hint = format!("did you mean {:?}?", nearest(&names, name));
+            self.wrong(place, format!("there is no fault kind {name:?}"), &hint);
             return None;
         };
         let from = from_ms.unwrap_or_default();
@@ -241,19 +241,19 @@ impl Reader<'_> {
             Some(other) => Err(format!("`at` is {other}, not a string")),
             None => Err("`at` is missing".to_owned()),
         };
-        let cure = "write, for example, at = \"slot 2 + 3 s\"";
-        let at_ms = read.map_err(|what| self.wrong(place, what, cure)).ok()?;
+        let hint = "write, for example, at = \"slot 2 + 3 s\"";
+        let at_ms = read.map_err(|what| self.wrong(place, what, hint)).ok()?;
         if at_ms.is_none() {
-            let cure = format!("name one of the {} slots, counting from 1", setting.slots.count);
-            self.wrong(place, "the slot does not exist, or the time is negative", &cure);
+            let hint = format!("name one of the {} slots, counting from 1", setting.slots.count);
+            self.wrong(place, "the slot does not exist, or the time is negative", &hint);
         }
         at_ms
     }
 
     fn read<T: DeserializeOwned>(&mut self, place: usize, table: Table) -> Option<T> {
         let read = T::deserialize(Value::Table(table));
-        let cure = "see docs/simulation/drills.md for the keys and values";
-        read.map_err(|error| self.wrong(place, error.message(), cure)).ok()
+        let hint = "see docs/simulation/drills.md for the keys and values";
+        read.map_err(|error| self.wrong(place, error.message(), hint)).ok()
     }
 }
 

@@ -45,8 +45,8 @@ type Found = Option<String>;
 
 fn too_late(at_ms: u64, scene: &Scene) -> Found {
     let ends_ms = scene.ends_ms;
-    let cure = "choose an earlier time, or raise `slot`, `slots` or `heal` in [event]";
-    let what = format!("{} is not before the end of all faults at {}: {cure}", span(at_ms), span(ends_ms));
+    let hint = "choose an earlier time, or raise `slot`, `slots` or `heal` in [event]";
+    let what = format!("{} is not before the end of all faults at {}: {hint}", span(at_ms), span(ends_ms));
     (ends_ms <= at_ms).then_some(what)
 }
 
@@ -57,8 +57,8 @@ fn times(fault: &Fault, scene: &Scene) -> Found {
     let least = *row.amount.start();
     let most = *row.amount.end();
     if !row.amount.contains(&amount) {
-        let cure = if most == 0 { "remove `amount`".to_owned() } else { format!("write {least} to {most}") };
-        return Some(format!("{name} cannot have an amount of {amount}: {cure}"));
+        let hint = if most == 0 { "remove `amount`".to_owned() } else { format!("write {least} to {most}") };
+        return Some(format!("{name} cannot have an amount of {amount}: {hint}"));
     }
     if (row.effect == Effect::Moment) != (fault.from_ms == fault.to_ms) || fault.to_ms < fault.from_ms {
         return Some(match row.effect {
@@ -84,7 +84,7 @@ fn victims(fault: &Fault, scene: &Scene) -> Found {
     if let Some(place) = fault.place.iter().find(shared) {
         return Some(format!("{place} is on both sides of the link: name each place on one side only"));
     }
-    let (fits, cure) = match (row.aim, fault.place.as_slice()) {
+    let (fits, hint) = match (row.aim, fault.place.as_slice()) {
         (Aim::All, places) => (places.is_empty(), "remove `where`"),
         (Aim::Nodes | Aim::Links, places) => (!places.is_empty(), "write, for example, where = [\"b1\"]"),
         (Aim::Zone, places) => (matches!(places, [Target::Zone(_)]), "write, for example, where = [\"b\"]"),
@@ -93,9 +93,9 @@ fn victims(fault: &Fault, scene: &Scene) -> Found {
     };
     if !fits {
         if fault.place.is_empty() {
-            return Some(format!("{name} has no target: {cure}"));
+            return Some(format!("{name} has no target: {hint}"));
         }
-        return Some(format!("{name} cannot target {}: {cure}", list(&fault.place)));
+        return Some(format!("{name} cannot target {}: {hint}", list(&fault.place)));
     }
     let misled = row.aim != Aim::Links && !fault.and.is_empty();
     misled.then(|| format!("{name} does not affect links: remove `and`"))
@@ -106,8 +106,8 @@ fn disks(fault: &Fault, before: &[Fault], scene: &Scene) -> Found {
     let met = before.iter().filter(|other| other.from_ms < fault.to_ms && fault.from_ms < other.to_ms);
     for other in met {
         if let Some(node) = scene.nodes.iter().find(|node| fault.stops(**node) && other.stops(**node)) {
-            let cure = "end one outage before the other begins";
-            return Some(format!("{node} is already down at that time: {cure}"));
+            let hint = "end one outage before the other begins";
+            return Some(format!("{node} is already down at that time: {hint}"));
         }
     }
     let harms = |fault: &&Fault| {
@@ -120,6 +120,6 @@ fn disks(fault: &Fault, before: &[Fault], scene: &Scene) -> Found {
     if zones.len() < 2 || !harms(&fault) {
         return None;
     }
-    let cure = "damage the disks of one zone only, because acknowledged writes need the disks of two zones to survive";
-    Some(format!("the disks of zones {} would be lost or damaged: {cure}", list(&zones)))
+    let hint = "damage the disks of one zone only, because acknowledged writes need the disks of two zones to survive";
+    Some(format!("the disks of zones {} would be lost or damaged: {hint}", list(&zones)))
 }

@@ -87,12 +87,12 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
         Ok(true)
     })?;
     if let Some(entry) = unnamed {
-        let cure = format!(
+        let hint = format!(
             "Add the entry under [[skipped]] on all machines, and keep any others there. If other nodes \
              have applied it, {replace}"
         );
         return Err(SkipError::Refused(format!(
-            "this disk has skipped {entry}, but cluster.toml does not list that entry. {cure}"
+            "this disk has skipped {entry}, but cluster.toml does not list that entry. {hint}"
         )));
     }
     let mut batch = Batch::new();

@@ -297,9 +297,9 @@ impl State {
     /// Names the entry, by which operators can skip it.
     fn panicked(&self, LogId { index, .. }: LogId) -> io::Error {
         let group = self.group;
-        let cure =
+        let hint =
             "if this happens at every start, remove the entry from the logs with `hongbao kv log skip`";
-        io::Error::other(format!("the machine of {group} panicked while it applied entry {index}: {cure}"))
+        io::Error::other(format!("the machine of {group} panicked while it applied entry {index}: {hint}"))
     }
 }
 

@@ -96,7 +96,7 @@ impl Node {
 
     pub(super) fn check_listen_ports(&self) -> Result<(), String> {
         for (name, port) in &self.listen_ports {
-            let wrong = |cure| format!("node {}: listen_ports.{name} = {port}: {cure}", self.id);
+            let wrong = |hint| format!("node {}: listen_ports.{name} = {port}: {hint}", self.id);
             let own = self.named_addresses().find(|(known, _)| known == name);
             let place = self.listens_at(own.ok_or_else(|| wrong("the node has no such address"))?.1);
             if *port == 0 || 1 < self.addresses().filter(|other| self.listens_at(other) == place).count() {

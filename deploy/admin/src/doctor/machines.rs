@@ -39,8 +39,8 @@ pub(super) fn check_machines(
     };
     let outdated = machines.iter().filter(|(node, it)| it.cluster != cluster && !current.contains(node));
     let outdated = outdated.map(|(node, _)| {
-        let cure = "unpack a new bundle on its machine, and restart it";
-        warning(format!("{node}: it was started with settings that differ from this file: {cure}"))
+        let hint = "unpack a new bundle on its machine, and restart it";
+        warning(format!("{node}: it was started with settings that differ from this file: {hint}"))
     });
     checks.add("cluster.toml", "all nodes have the settings of this file", outdated);
     let mut warn = |check, sound: &str, judge: &dyn Fn(&MachineReport) -> Option<String>| {
@@ -56,14 +56,14 @@ pub(super) fn check_machines(
         (it.descriptors < DESCRIPTORS_MIN).then(what)
     });
     warn("wrapping", "no node stores an unwrapped key", &|it| {
-        let cure = "before it holds real money, give it a wrap_command (docs/operating/keys.md)";
-        (0 < it.plain_keys).then(|| format!("it stores unwrapped keys on its disk: {cure}"))
+        let hint = "before it holds real money, give it a wrap_command (docs/operating/keys.md)";
+        (0 < it.plain_keys).then(|| format!("it stores unwrapped keys on its disk: {hint}"))
     });
     let in_ms = |sync_us: u64| format!("{:.1} ms", sync_us as f64 / 1_000.0);
     let slowest = machines.iter().map(|(_, it)| it.sync_us).max().unwrap_or_default();
     warn("disk speed", &format!("a durable write takes at most {}", in_ms(slowest)), &|it| {
-        let cure = "opens wait for this disk; give the node a faster one of its own";
-        (SYNC_US_MAX < it.sync_us).then(|| format!("a durable write takes {}: {cure}", in_ms(it.sync_us)))
+        let hint = "opens wait for this disk; give the node a faster one of its own";
+        (SYNC_US_MAX < it.sync_us).then(|| format!("a durable write takes {}: {hint}", in_ms(it.sync_us)))
     });
     checks.add(
         "disk space",

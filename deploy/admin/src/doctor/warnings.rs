@@ -79,7 +79,7 @@ pub fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String
         );
     };
     let days = expires_ms.since(now).as_secs() / 86_400;
-    let (which, cure) = match expires_first {
+    let (which, hint) = match expires_first {
         Some(public) => (public.file_name(), "replace it with a new one from its issuer"),
         None => ("one of its certificates", "renew it with `hongbao tls issue`"),
     };
@@ -87,7 +87,7 @@ pub fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String
     let warnings = [
         takes_plain.then(|| "it also accepts connections without TLS (--insecure)".to_owned()),
         is_behind.then(|| behind.to_owned()),
-        (days < WARN_DAYS).then(|| format!("{which} expires in {days} days: {cure}, which needs no restart")),
+        (days < WARN_DAYS).then(|| format!("{which} expires in {days} days: {hint}, which needs no restart")),
     ];
     warnings.into_iter().flatten().reduce(|first, next| format!("{first}, and {next}"))
 }

@@ -303,8 +303,8 @@ pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs)
         }
         let own = record.certificates.values().filter(|revocation| revocation.by == by);
         ErrorKind::Refused.unless(own.count() <= REVOKED_MAX, || {
-            let cure = "ask another person to revoke it, or replace the authority with `hongbao tls rotate`";
-            format!("{by} has reached the limit of {REVOKED_MAX} revoked certificates: {cure}")
+            let hint = "ask another person to revoke it, or replace the authority with `hongbao tls rotate`";
+            format!("{by} has reached the limit of {REVOKED_MAX} revoked certificates: {hint}")
         })?;
         Ok(Update::write(record.clone(), record))
     };

@@ -280,8 +280,8 @@ fn explain(failure: OpError, build: &BuildDir) -> OpError {
     if failure.kind != ErrorKind::Unavailable || !lacks_it {
         return failure;
     }
-    let cure = format!("run `hongbao deploy push --build {}` first", quoted(&build.path));
-    let message = format!("the nodes do not have this amendment yet: {cure}");
+    let fix = format!("run `hongbao deploy push --build {}` first", quoted(&build.path));
+    let message = format!("the nodes do not have this amendment yet: {fix}");
     failure.with_kind(ErrorKind::Refused).with_message(message).advising(advice::Command::DeployPush.of(id))
 }
 

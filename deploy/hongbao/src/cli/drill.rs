@@ -18,8 +18,8 @@ pub fn run(words: &[OsString], format: Format) -> Result<()> {
     let here = std::env::current_exe().context(ErrorKind::Other, "finding this program")?;
     let simulator = here.with_file_name(SIMULATOR);
     ErrorKind::NotFound.unless(simulator.exists(), || {
-        let cure = "run `make drill` in a checkout, or install it with `cargo install --path sim --locked`";
-        format!("the simulator {} is missing: {cure}", simulator.display())
+        let hint = "run `make drill` in a checkout, or install it with `cargo install --path sim --locked`";
+        format!("the simulator {} is missing: {hint}", simulator.display())
     })?;
     let output: &[&str] = if format == Format::Json { &["--output=json"] } else { &[] };
     let failed = Command::new(&simulator).arg("drill").args(output).args(words).exec();

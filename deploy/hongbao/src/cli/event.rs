@@ -141,11 +141,11 @@ pub(super) fn moment(text: &str, planned: UnixMs, zone: &str) -> Result<UnixMs> 
         _ => time::near(text, planned, &timezone(zone)),
     };
     at.map_err(|error| {
-        let cure = match error {
+        let fix = match error {
             TimeError::Unreadable => "write it like 20:15, \"2027-02-06 20:15\", +5m or -1d",
             _ => error.hint(),
         };
-        OpError::new(ErrorKind::Invalid, format!("{text:?} {}: {cure}", error.message()))
+        OpError::new(ErrorKind::Invalid, format!("{text:?} {}: {fix}", error.message()))
     })
 }
 
@@ -211,8 +211,8 @@ async fn meant(connected: &Connected, build: Option<&BuildDir>, step: &Step) -> 
 /// Names the nodes that may not have heard of a change.
 pub(super) fn warn_of_silent(connected: &Connected, report: &EventReport) {
     for node in connected.cluster.nodes.iter().filter(|node| report.silent.contains(&node.id)) {
-        let cure = "it will catch up as soon as it reaches another zone again";
-        eprintln!("hongbao: {} ({}) does not answer and may lack this change; {cure}", node.id, node.admin);
+        let fix = "it will catch up as soon as it reaches another zone again";
+        eprintln!("hongbao: {} ({}) does not answer and may lack this change; {fix}", node.id, node.admin);
     }
 }
 
@@ -237,12 +237,12 @@ fn change_sentence(report: &EventReport, is_past: bool) -> String {
         }
         Closed => {
             let until = event.opens_until_ms.map(time);
-            let cure = match is_past {
+            let fix = match is_past {
                 true => "the refund waits until then",
                 false => "the refund waits until then. To reopen the event, run `hongbao resume`",
             };
             format!(
-                "no packets are issued, but won packets can be opened until {}; {cure}",
+                "no packets are issued, but won packets can be opened until {}; {fix}",
                 until.unwrap_or_default()
             )
         }

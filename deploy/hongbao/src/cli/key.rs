@@ -147,13 +147,13 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     warn_of_silent(&connected, &event);
     for node in named.iter().filter(|_| verb == "revoke") {
         let issued = operation.of.target.file()?.with_file_name("ca").join("issued");
-        let cure = if issued.is_dir() {
+        let fix = if issued.is_dir() {
             format!("`hongbao tls revoke {}/{node}-*.crt --reason stolen --force`", quoted(&issued))
         } else {
             "`hongbao tls revoke --reason stolen --force`".to_owned()
         };
         eprintln!(
-            "hongbao: anyone with the certificate of {node} can still act as that node; to revoke it, run {cure}"
+            "hongbao: anyone with the certificate of {node} can still act as that node; to revoke it, run {fix}"
         );
     }
     if verb == "revoke" && !named.is_empty() {
@@ -168,8 +168,8 @@ async fn warn_of_other_events(connected: &Connected, revoked_in: BuildId) {
     // The revocation stands, also if this hint cannot be given.
     let events = records::events(&kv).await.unwrap_or_default().into_iter().map(|event| event.record);
     for other in events.filter(|event| event.build != revoked_in && event.state != EventState::Ended) {
-        let cure = format!("repeat this command with --build {}", other.build);
-        eprintln!("hongbao: event {} has not ended, and has its own key list: {cure}", title_of(&other));
+        let fix = format!("repeat this command with --build {}", other.build);
+        eprintln!("hongbao: event {} has not ended, and has its own key list: {fix}", title_of(&other));
     }
 }
 

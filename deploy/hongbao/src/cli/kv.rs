@@ -117,8 +117,8 @@ async fn watch(prefix: &str, from: Option<i64>, target: &Target, format: Format)
 fn ended(end: WatchEnd) -> OpError {
     match end {
         WatchEnd::Compacted { revision } => {
-            let cure = "run `hongbao kv get -o json`, and watch from the revision that it prints";
-            OpError::new(ErrorKind::NotFound, format!("history begins at revision {revision}: {cure}"))
+            let hint = "run `hongbao kv get -o json`, and watch from the revision that it prints";
+            OpError::new(ErrorKind::NotFound, format!("history begins at revision {revision}: {hint}"))
         }
         WatchEnd::Refused(why) => OpError::new(ErrorKind::Other, format!("the watch was refused: {why}")),
     }

@@ -125,8 +125,8 @@ fn inspect(dir: &Path, format: Format) -> Result<()> {
     let log = log_dir(dir)?;
     let files = wal::inspect(&log).map_err(failure)?;
     let damage = |Damage { from, at, kind }| {
-        let (looks, cure) = advice(kind, dir);
-        json!({ "from": from, "at": at, "looks": looks, "cure": cure })
+        let (looks, fix) = advice(kind, dir);
+        json!({ "from": from, "at": at, "looks": looks, "cure": fix })
     };
     let shown = files.iter().map(|WalFile { name, length, records, damage: found }| {
         json!({ "file": name, "bytes": length, "records": records, "damage": found.map(damage) })
@@ -147,8 +147,8 @@ fn show(files: &[WalFile], dir: &Path) -> String {
         let damage = file.damage.map_or_else(
             || "none".to_owned(),
             |Damage { from, at, kind }| {
-                let (looks, cure) = advice(kind, dir);
-                format!("the record at byte {from} is damaged from byte {at} on: {looks}\nfix: {cure}")
+                let (looks, fix) = advice(kind, dir);
+                format!("the record at byte {from} is damaged from byte {at} on: {looks}\nfix: {fix}")
             },
         );
         [file.name.clone(), file.length.to_string(), file.records.to_string(), damage]
@@ -172,8 +172,8 @@ fn try_trim(dir: &Path, format: Format) -> Result<()> {
     for file in &files {
         let Some(Damage { from, kind, .. }) = file.damage else { continue };
         if matches!(kind, Kind::Followed { .. }) {
-            let (looks, cure) = advice(kind, dir);
-            let message = format!("the record at byte {from} of {} is {looks}: use {cure}", file.name);
+            let (looks, fix) = advice(kind, dir);
+            let message = format!("the record at byte {from} of {} is {looks}: use {fix}", file.name);
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         cuts.push(json!({ "file": file.name, "length": from, "cut_bytes": file.length - from }));

@@ -203,10 +203,10 @@ async fn check_destinations(
         |node: &&Node| assignments.iter().filter(is_arrival).any(|assignment| assignment.to == node.id);
     let nodes: Vec<Node> = connected.cluster.nodes.iter().filter(receives).cloned().collect();
     for (node, report) in connected.reports(&nodes).await {
-        let cure = format!(
+        let hint = format!(
             "{node} is to receive groups; start it, or leave it out with `kv rebalance --without {node}`"
         );
-        report.context(ErrorKind::Unavailable, cure)?;
+        report.context(ErrorKind::Unavailable, hint)?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use http::Method;
-use node::event::dead_letters::CURE;
+use node::event::dead_letters::HINT;
 use queue::api::{Queue, Stats};
 use queue::client::QueueClient;
 use queue::wire::pb::{self, PeekRequest, Queued};
@@ -103,7 +103,7 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
         QueueCommand::Redrive { target, why, dry_run: false } => {
             let connected = why.give(target.connect()?);
             let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/redrive", Bytes::new()).await;
-            let redriven: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
+            let redriven: u64 = answer.map_err(|error: OpError| error.if_unknown(HINT))?;
             let sentence = format!("{} dead letters are delivered again", grouped(redriven));
             print(format, &json!({ "redriven": redriven }), |_| sentence)
         }
@@ -155,12 +155,12 @@ async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> 
     if !is_begun {
         let body = json_body(&PurgeRequest { letters, reason })?;
         let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/purge", body).await;
-        let _: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
+        let _: u64 = answer.map_err(|error: OpError| error.if_unknown(HINT))?;
     }
     let mut purged = 0;
     for (partition, seqs) in dead {
         let request = pb::PurgeRequest { partition, seqs };
-        let reply = queue.purge(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?;
+        let reply = queue.purge(request).await.map_err(|error| OpError::from(error).if_unknown(HINT))?;
         purged += reply.seqs.len() as u64;
     }
     Ok(purged)
@@ -210,9 +210,9 @@ fn show_counts(partitions: &[Stats], total: &Stats) -> String {
         [name, ready, in_flight, delayed, dead, grouped(acked), grouped(accepted), oldest]
     });
     let shown = table(&head, rows);
-    let cure = "see why with `hongbao queue peek --dead`, fix the cause, then run `hongbao queue redrive`.";
+    let hint = "see why with `hongbao queue peek --dead`, fix the cause, then run `hongbao queue redrive`.";
     let dead =
-        if 0 < total.dead { format!("\nDead letters block the refund: {cure}") } else { String::new() };
+        if 0 < total.dead { format!("\nDead letters block the refund: {hint}") } else { String::new() };
     format!("{shown}{dead}")
 }
 

@@ -180,8 +180,8 @@ async fn roll_out(connected: &Connected, step: RolloutStep, dry_run: bool, forma
     let get = if dry_run { "would get" } else { "get" };
     let without = record.percent_of(0);
     if seen.record.percent_of(0) < without {
-        let cure = "roll out another one, or publish an earlier folder under a higher number";
-        eprintln!("hongbao: warning: {without} % of the users {get} no version now: {cure}");
+        let hint = "roll out another one, or publish an earlier folder under a higher number";
+        eprintln!("hongbao: warning: {without} % of the users {get} no version now: {hint}");
     }
     let reached = record.percent_of(version);
     let mut text = format!("{reached} % of the users {get} version {version}");
@@ -204,9 +204,9 @@ fn warn(published: &Published, dry_run: bool) {
     }
     if !published.dropped.is_empty() {
         let pages = published.dropped.join(", ");
-        let cure = "a version must contain all files, not only the changed ones";
+        let hint = "a version must contain all files, not only the changed ones";
         eprintln!(
-            "hongbao: warning: this version has no files of {pages}, so its users will not see these pages; {cure}"
+            "hongbao: warning: this version has no files of {pages}, so its users will not see these pages; {hint}"
         );
     }
     if let Some(oldest) = published.displaced {

@@ -240,9 +240,9 @@ pub async fn steer(
         if let Step::SetRules { rules, ttl_ms: Some(_) } = &step {
             let courses = after.steering.rules.courses(outcome.report.now_ms);
             for key in rules.keys().filter(|key| courses.get(*key).is_some_and(|course| course.len() == 1)) {
-                let cure = "first set the value that should follow, then set this one with --ttl";
+                let hint = "first set the value that should follow, then set this one with --ttl";
                 eprintln!(
-                    "hongbao: warning: {key} already has this value permanently, so it stays after the --ttl: {cure}"
+                    "hongbao: warning: {key} already has this value permanently, so it stays after the --ttl: {hint}"
                 );
             }
         }
@@ -282,9 +282,9 @@ pub async fn steer(
 fn caveat(step: &Step, report: &EventReport) -> Option<String> {
     if let Step::SetRules { rules, .. } = step {
         let percent: u32 = rules.get("pace_percent")?.parse().ok()?;
-        let cure = "`hongbao quota` slows them down, `hongbao pause` stops them";
+        let hint = "`hongbao quota` slows them down, `hongbao pause` stops them";
         return (percent < 100)
-            .then(|| format!("packets that are released and not won yet still go out: {cure}"));
+            .then(|| format!("packets that are released and not won yet still go out: {hint}"));
     }
     let Step::SkipSlot { slot } = step else { return None };
     let window = report.event.as_ref()?.slots.iter().find(|window| window.id == *slot)?;

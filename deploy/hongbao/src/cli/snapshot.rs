@@ -331,8 +331,8 @@ impl NewCluster {
     }
 
     fn in_the_way(&self) -> OpError {
-        let cure = "choose a directory that does not exist yet";
-        OpError::new(ErrorKind::Conflict, format!("{} is not empty: {cure}", self.dir.display()))
+        let hint = "choose a directory that does not exist yet";
+        OpError::new(ErrorKind::Conflict, format!("{} is not empty: {hint}", self.dir.display()))
     }
 
     /// Creates a data directory for each storage node, and calls `fill` to put the groups into those of each

@@ -96,8 +96,8 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
     }
     print(format, &status, |_| show(&answers, SystemClock::new().now()) + &notes)?;
     ErrorKind::Unhealthy.unless(idle.is_empty(), || {
-        let cure = "start the nodes that are down, and fix the problems that the others report";
-        format!("not serving: {}; {cure}", idle.join(", "))
+        let hint = "start the nodes that are down, and fix the problems that the others report";
+        format!("not serving: {}; {hint}", idle.join(", "))
     })
 }
 

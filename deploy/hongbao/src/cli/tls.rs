@@ -282,8 +282,8 @@ impl Revoke {
         let shown = reports.iter().filter(|(_, report)| report.as_ref().is_ok_and(is_shown));
         let shown: Vec<String> = shown.map(|(node, _)| node.to_string()).collect();
         ErrorKind::Refused.unless(shown.is_empty() || self.force, || {
-            let cure = "issue new ones to these nodes first, or disconnect them with --force";
-            format!("some of these certificates are in use by nodes ({}): {cure}", shown.join(", "))
+            let hint = "issue new ones to these nodes first, or disconnect them with --force";
+            format!("some of these certificates are in use by nodes ({}): {hint}", shown.join(", "))
         })?;
         if self.dry_run {
             node::dry_run::check_role(&connected, PersonRole::Operator).await?;
@@ -299,8 +299,8 @@ impl Revoke {
         }
         let body = json_body(&RevokeRequest { certificates })?;
         let answer = connected.call_any(|_| false, Method::POST, "/v1/certificates/revoked", body).await;
-        let cure = "repeat the command, which is safe";
-        let record: RevokedRecord = answer.map_err(|error: OpError| error.if_unknown(cure))?;
+        let hint = "repeat the command, which is safe";
+        let record: RevokedRecord = answer.map_err(|error: OpError| error.if_unknown(hint))?;
         print(format, &record, list)
     }
 }

@@ -354,11 +354,11 @@ impl Guard {
             }
             known.read_at = Some(self.clock.uptime());
         }
-        let cure = "try again when two of three zones serve";
+        let hint = "try again when two of three zones serve";
         known
             .people
             .clone()
-            .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {cure}"))
+            .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {hint}"))
     }
 
     fn judge<'j>(&'j self, asker: &'j str, holder: Option<&'j Subject>) -> Judge<'j> {

@@ -287,8 +287,8 @@ pub(crate) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     let mut crediting =
         commands().filter(|command| matches!(command.first().map(kind), Some("finish" | "reinstate")));
     if !crediting.all(|command| credits.allow(command) || is_granted(command)) {
-        let cure = "request that with `hongbao reconcile run --credit`";
-        return Err(format!("a second treasurer must approve credits: {cure}"));
+        let hint = "request that with `hongbao reconcile run --credit`";
+        return Err(format!("a second treasurer must approve credits: {hint}"));
     }
     if let Some(why) = no_refund.as_ref().filter(|_| kinds.contains("refund")) {
         return Err(why.clone());

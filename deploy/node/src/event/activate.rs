@@ -175,7 +175,7 @@ fn check_not_past(request: &ActivateRequest, now: UnixMs) -> Result<()> {
     if over.is_empty() || (request.accept.contains(&Accept::PastSlots) && !everything) {
         return Ok(());
     }
-    let cure = match everything {
+    let hint = match everything {
         true => "start them now with --start-in 0, or build the plan with other times",
         false => {
             "start all slots now with --start-in 0, or run only the others with --accept past-slots. \
@@ -184,7 +184,7 @@ fn check_not_past(request: &ActivateRequest, now: UnixMs) -> Result<()> {
     };
     Err(OpError::new(
         ErrorKind::Refused,
-        format!("these slots are already over: {}; {cure}", over.join(", ")),
+        format!("these slots are already over: {}; {hint}", over.join(", ")),
     ))
 }
 
@@ -199,15 +199,15 @@ fn check_build(admin: &AdminContext, request: &ActivateRequest) -> Result<Manife
     let same = named == (&manifest.event, &manifest.scheme, manifest.open_grace_ms);
     let same = same && (digest, signer) == (record.manifest, record.signer);
     ErrorKind::Unverified.unless(same, || {
-        let cure = "install the secrets of this build directory with `hongbao deploy keys`";
+        let hint = "install the secrets of this build directory with `hongbao deploy keys`";
         let node = admin.node;
         let build = record.build;
-        format!("{node} holds a different manifest of build {build} than this directory: {cure}")
+        format!("{node} holds a different manifest of build {build} than this directory: {hint}")
     })?;
     ErrorKind::Refused.unless(!manifest.seeded || request.accept.contains(&Accept::Seeded), || {
         let why = "anyone with the seed can derive its keys and packets";
-        let cure = "build the plan again without it, or add --accept seeded for a trial without real money";
-        format!("the build was made with --seed, and {why}; {cure}")
+        let hint = "build the plan again without it, or add --accept seeded for a trial without real money";
+        format!("the build was made with --seed, and {why}; {hint}")
     })?;
     Ok(manifest)
 }

@@ -21,7 +21,7 @@ use world::UnixMs;
 use crate::approvals;
 
 /// Advice for an unknown outcome.
-pub const CURE: &str = "check `hongbao queue stats`, or repeat the command";
+pub const HINT: &str = "check `hongbao queue stats`, or repeat the command";
 
 /// Returns the dead letters that one purge covers, by partition, and their summary for the request.
 pub async fn first(queue: &QueueClient) -> Result<(Vec<Vec<Queued>>, Letters)> {
@@ -50,16 +50,16 @@ pub fn numbers(letters: &[Vec<Queued>]) -> BTreeMap<u32, Vec<u64>> {
 pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters, now: UnixMs) -> Result<u64> {
     let (letters, found) = first(queue).await?;
     ErrorKind::Conflict.unless(found == meant, || {
-        format!("these dead letters were purged already, or the set has changed: {CURE}")
+        format!("these dead letters were purged already, or the set has changed: {HINT}")
     })?;
     let all = (0..).zip(&letters).flat_map(|(partition, letters)| {
         letters.iter().map(move |letter| (partition, letter.seq, letter.body.clone()))
     });
     let kept = payment::purge::write_off(kv, all.collect()).await;
-    kept.map_err(|error| OpError::from(error).if_unknown(CURE))?;
+    kept.map_err(|error| OpError::from(error).if_unknown(HINT))?;
     journal::note([format!("{}: dead -> written off", found.stake)]);
     let noted = approvals::begin_purge(kv, found.digest, &numbers(&letters), now).await;
-    noted.map_err(|error| error.if_unknown(CURE))?;
+    noted.map_err(|error| error.if_unknown(HINT))?;
     Ok(found.stake.packets)
 }
 
@@ -82,7 +82,7 @@ pub async fn redrive(queue: &QueueClient) -> Result<u64> {
         while let Some(start) = from.filter(|_| stats.dead > 0) {
             let request = RedriveRequest { partition, from: start, to, most: u32::MAX };
             let reply =
-                queue.redrive(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?;
+                queue.redrive(request).await.map_err(|error| OpError::from(error).if_unknown(HINT))?;
             redriven += u64::from(reply.count);
             from = reply.next;
         }

@@ -43,14 +43,14 @@ pub fn after(
         Step::SetRules { rules, ttl_ms } => {
             check_promises(rules, record, roster, now)?;
             let changed = record.steering.rules.changed(&sponsors::by_number(rules), now, until(ttl_ms));
-            next.steering.rules = changed.map_err(|error| cure(&error, &record.timezone))?;
+            next.steering.rules = changed.map_err(|error| remedy(&error, &record.timezone))?;
         }
         Step::PlanRules { rules, slot, from_ms, until_ms } => {
             check_promises(rules, record, roster, now)?;
             let window = not_over(&mut next, slot, now)?;
             let during = part(window, [*from_ms, *until_ms], now, &record.timezone)?;
             let planned = record.steering.rules.planned(&sponsors::by_number(rules), now, during);
-            next.steering.rules = planned.map_err(|error| cure(&error, &record.timezone))?;
+            next.steering.rules = planned.map_err(|error| remedy(&error, &record.timezone))?;
         }
         Step::MoveSlot { slot, start_ms } => {
             let window = movable(&mut next, slot, now)?;
@@ -233,7 +233,7 @@ fn move_planned(record: &EventRecord, next: &mut EventRecord, now: UnixMs) -> Re
         let was = was.start_ms..was.end_ms;
         let is = is.start_ms..is.end_ms;
         let moved = next.steering.rules.moved(now, was, is);
-        next.steering.rules = moved.map_err(|error| cure(&error, &record.timezone))?;
+        next.steering.rules = moved.map_err(|error| remedy(&error, &record.timezone))?;
     }
     Ok(())
 }
@@ -348,14 +348,14 @@ fn movable<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a 
     Ok(&mut event.slots[index])
 }
 
-fn cure(error: &RuleError, timezone: &str) -> OpError {
+fn remedy(error: &RuleError, timezone: &str) -> OpError {
     let hint = match error {
         RuleError::Unknown(key) => format!("; did you mean {}?", nearest(&KEYS.map(|(key, _)| key), key)),
         RuleError::Planned { during, .. } => {
             let [start, end] = [during.start, during.end].map(|at| local_time(at, timezone));
-            let cure =
+            let remedy =
                 "choose another time, or first set the rule without a time, which cancels what was planned";
-            format!(", from {start} to {end}: {cure}")
+            format!(", from {start} to {end}: {remedy}")
         }
         RuleError::Value { .. } | RuleError::TooMany { .. } => String::new(),
     };

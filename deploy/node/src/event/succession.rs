@@ -106,9 +106,9 @@ async fn check_no_leak(admin: &AdminContext, event: &EventRecord, request: &Acti
         |node: &&NodeId| admin.cluster.node(**node).map_or(true, |node| node.plays(NodeRole::Access));
     let Some(node) = revoked.iter().find(had_it) else { return Ok(()) };
     ErrorKind::Refused.unless(request.accept.contains(&Accept::HistoryKey), || {
-        let cure = "replace that file on all nodes, restart them, and add --accept history-key";
+        let hint = "replace that file on all nodes, restart them, and add --accept history-key";
         format!(
-            "{node} was revoked in event {}, and anyone with its history.key can shake as any user: {cure}",
+            "{node} was revoked in event {}, and anyone with its history.key can shake as any user: {hint}",
             title_of(event)
         )
     })

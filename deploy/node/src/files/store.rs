@@ -210,9 +210,9 @@ impl TicketStore {
     /// Unwraps the keys of a build now, so that a failure shows before the first slot.
     pub(crate) fn unwrap_keys(&self, build: BuildId) -> Result<()> {
         let [own, zone] = self.wrapped_keys(build);
-        let cure = "if the keys were wrapped for another node, repeat `hongbao deploy keys`";
+        let hint = "if the keys were wrapped for another node, repeat `hongbao deploy keys`";
         let doing = format!(
-            "running the node's unwrap_command (it has 10 s, and its errors are in the node's log; {cure})"
+            "running the node's unwrap_command (it has 10 s, and its errors are in the node's log; {hint})"
         );
         if own == Some(true) {
             let key = NodeSealKey::load(&*self.disk, &seal_key_path(&self.data_dir, build, self.node));
@@ -280,13 +280,13 @@ impl TicketStore {
     }
 
     fn lacks_secrets(&self, edition: Edition) -> OpError {
-        let cure = match edition.amendment {
+        let hint = match edition.amendment {
             Some(_) => "run `hongbao deploy push --build OTHER` with the directory of that amendment",
             None => "run `hongbao deploy push` with its directory",
         };
         let Edition { build, amendment } = edition;
         let error =
-            OpError::new(ErrorKind::Denied, format!("{} has {NO_SECRETS}{edition}: {cure}", self.node));
+            OpError::new(ErrorKind::Denied, format!("{} has {NO_SECRETS}{edition}: {hint}", self.node));
         error.because(Reason::NotPushed { build, amendment }).advising(Command::DeployPush.of(build))
     }
 

@@ -58,8 +58,8 @@ impl Listeners {
     /// Divides the descriptors that this process may open. `Refused` if they are too few for a node.
     pub fn new(descriptors: u64, config: &config::Listeners) -> Result<Listeners> {
         ErrorKind::Refused.unless(DESCRIPTORS_MIN <= descriptors, || {
-            let cure = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
-            format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
+            let hint = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
+            format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {hint}")
         })?;
         let for_callers = descriptors - RESERVED - for_threads(descriptors) - for_placement(descriptors);
         let share = |sixteenths: u64, connections_max: u64| {

@@ -16,9 +16,9 @@ pub fn protect(path: &Path) -> Result<()> {
         // A node that starts for the first time has no data.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
-            let cure = "make the node's user its owner (`chown -R`), and run `chmod -R go=` on it";
+            let hint = "make the node's user its owner (`chown -R`), and run `chmod -R go=` on it";
             return Err(error)
-                .context(ErrorKind::Denied, format!("others may have access to {shown}: {cure}"));
+                .context(ErrorKind::Denied, format!("others may have access to {shown}: {hint}"));
         }
     }
     Ok(())

@@ -113,8 +113,8 @@ pub(super) fn not_found() -> Fault {
 /// Returns the warning about a column with an unknown name.
 pub(super) fn unread(cell: &Cell) -> Fault {
     let name = quoted(&cell.text);
-    let cure = format!("if {name} is a column of the budget, give it the name that the manual has");
-    Fault::new(format!("the column {name} is not read"), cure)
+    let hint = format!("if {name} is a column of the budget, give it the name that the manual has");
+    Fault::new(format!("the column {name} is not read"), hint)
         .zh(format!("{name} 这一列不会被读取"), "如需读取，请改用模板中的列名")
 }
 
@@ -200,10 +200,10 @@ impl Header {
             );
         } else if !column.takes_remark(&Title::of(cell).remark) {
             let message = format!("the column {} has an unknown unit", quoted(&cell.text));
-            let cure = "write amounts in yuan and counts in packets, and remove the remark from the name";
+            let hint = "write amounts in yuan and counts in packets, and remove the remark from the name";
             findings.refuse(
                 place,
-                Fault::new(message, cure).zh(
+                Fault::new(message, hint).zh(
                     format!("无法识别 {} 的单位", quoted(&cell.text)),
                     "金额请以元为单位，个数以个为单位，并删去列名后的括注",
                 ),
@@ -240,11 +240,11 @@ impl Header {
             several => format!("the columns {} are missing", several.join(", ")),
         };
         let unknown: Vec<String> = unknown.iter().map(|cell| quoted(&cell.text)).collect();
-        let cure = match unknown.is_empty() {
+        let hint = match unknown.is_empty() {
             true => "add what is missing to the header and to every row".to_owned(),
             false => format!("add what is missing, or rename an unknown column: {}", unknown.join(", ")),
         };
-        let fault = Fault::new(message, cure)
+        let fault = Fault::new(message, hint)
             .zh(format!("缺少这些列：{}", chinese.join("、")), "请补上，或把相应的列改成这个名称");
         findings.refuse(Place::line(row.line), fault);
     }

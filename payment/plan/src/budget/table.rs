@@ -145,8 +145,8 @@ impl<'a> Table<'a> {
     }
 
     fn fragment(&mut self, row: &Row) {
-        let cure = "complete the row, with the same delimiter as the header, or delete it";
-        let fault = Fault::new("this row looks like a batch, but most of its columns are empty", cure)
+        let hint = "complete the row, with the same delimiter as the header, or delete it";
+        let fault = Fault::new("this row looks like a batch, but most of its columns are empty", hint)
             .zh("这一行像是一个批次，但多数列是空的", "请填全，或删除这一行");
         self.refuse_row(row, fault);
     }
@@ -248,11 +248,11 @@ impl<'a> Table<'a> {
         if was_within && !is_within_limits(self.all) {
             let Tally { count: packets, fen } = self.all;
             let message = format!("up to this line the budget has {packets} packets and {fen} yuan");
-            let cure =
+            let hint =
                 format!("an event holds at most {PACKETS_MAX} packets and {} yuan", Fen::new(TOTAL_FEN_MAX));
             reader.note(
                 Column::Total,
-                Fault::new(message, cure).zh("到这一行为止，预算已超过一场活动的上限", "请减少个数或金额"),
+                Fault::new(message, hint).zh("到这一行为止，预算已超过一场活动的上限", "请减少个数或金额"),
             );
             self.has_doubtful_sums = true;
         }
@@ -260,8 +260,8 @@ impl<'a> Table<'a> {
 
     /// Compares a row of sums with what its batches add up to.
     fn check_sum(&mut self, row: &'a Row, expected: Tally) {
-        const CURE: &str = "correct the sum, or the batches that it covers";
-        const CURE_IN_CHINESE: &str = "请改正合计，或它所含的批次";
+        const HINT: &str = "correct the sum, or the batches that it covers";
+        const HINT_IN_CHINESE: &str = "请改正合计，或它所含的批次";
         let header = self.layout.header;
         let is_stated = |column| header.cell(row, column).is_some_and(states_a_sum);
         let mut reader = RowReader::new(self.layout, row);
@@ -270,12 +270,12 @@ impl<'a> Table<'a> {
         if let Some(packets) = packets.filter(|packets| *packets != expected.count) {
             let message = format!("this sum says {packets} packets, but the batches have {}", expected.count);
             let chinese = format!("合计是 {packets} 个，而各批次共 {} 个", expected.count);
-            reader.note(Column::Count, Fault::new(message, CURE).zh(chinese, CURE_IN_CHINESE));
+            reader.note(Column::Count, Fault::new(message, HINT).zh(chinese, HINT_IN_CHINESE));
         }
         if let Some(total) = total.filter(|total| *total != expected.fen) {
             let message = format!("this sum says {total} yuan, but the batches hold {}", expected.fen);
             let chinese = format!("合计是 {total} 元，而各批次共 {} 元", expected.fen);
-            reader.note(Column::Total, Fault::new(message, CURE).zh(chinese, CURE_IN_CHINESE));
+            reader.note(Column::Total, Fault::new(message, HINT).zh(chinese, HINT_IN_CHINESE));
         }
         if header.is_own_money && row.cells.iter().all(|cell| words::sum(&cell.text).is_none()) {
             let fault = Fault::new(

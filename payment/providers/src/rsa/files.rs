@@ -14,7 +14,7 @@ use aws_lc_rs::signature::RsaKeyPair;
 use base64_simd::STANDARD;
 use world::disk::Disk;
 use world::text::normalized;
-use world::wrap::{CURE, unwrapped};
+use world::wrap::{HINT, unwrapped};
 use x509_parser::objects::{oid_registry, oid2abbrev};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use zeroize::Zeroizing;
@@ -118,7 +118,7 @@ impl KeyFile {
             None => blocks(&unwrapped(&bytes).map_err(|error| file.error(error))?),
         };
         let fix = "convert a .p12 file or a key with a password by `openssl pkcs12 -nodes` or `openssl pkey`";
-        file.blocks = found.ok_or_else(|| file.error(format!("it is not PEM or base64: {fix}; {CURE}")))?;
+        file.blocks = found.ok_or_else(|| file.error(format!("it is not PEM or base64: {fix}; {HINT}")))?;
         Ok(file)
     }
 

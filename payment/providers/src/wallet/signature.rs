@@ -122,7 +122,7 @@ impl Secrets {
             text = wrap::unwrapped(&bytes).map_err(|error| failed(error.to_string()))?;
         }
         let secrets = str::from_utf8(&text).map_or(Err(SecretError::Malformed(1)), Secrets::parse);
-        secrets.map_err(|error| failed(format!("{error}; {generate}, or, {}", wrap::CURE)))
+        secrets.map_err(|error| failed(format!("{error}; {generate}, or, {}", wrap::HINT)))
     }
 
     /// Returns the value of the header `webhook-signature`.

@@ -86,7 +86,7 @@ pub(super) fn facts(file: &File) -> io::Result<Vec<Certificate>> {
 pub(super) fn private_key(file: &File) -> io::Result<PrivateKeyDer<'static>> {
     let pem = wrap::unwrapped(content(file)?).map_err(|error| of_file(&file.path, &error))?;
     PrivateKeyDer::from_pem_slice(&pem)
-        .map_err(|error| wrong(&file.path, &format!("{error}; {}", wrap::CURE)))
+        .map_err(|error| wrong(&file.path, &format!("{error}; {}", wrap::HINT)))
 }
 
 /// Describes a certificate that a port cannot present with this key.

@@ -20,10 +20,10 @@ pub async fn notes(connected: &Connected) -> BTreeMap<BuildId, String> {
             true => format!("one of the events called {event} (build {})", summary.build),
             false => format!("event {event}"),
         };
-        let cure = "search the file that `export winners` writes from the archive";
+        let hint = "search the file that `export winners` writes from the archive";
         notes.insert(
             summary.build,
-            format!("{event} was deleted, and only its archive has its packets: {cure}"),
+            format!("{event} was deleted, and only its archive has its packets: {hint}"),
         );
     }
     notes

@@ -159,9 +159,9 @@ impl Add {
         node.unwrap_command = self.unwrap_command.as_ref().map(own).or(node.unwrap_command);
         let Some(known) = known else { return check_wrapping(cluster, &node).map(|()| node) };
         ErrorKind::Conflict.unless(nodes::without_paths(known) == nodes::without_paths(&node), || {
-            let cure =
+            let fix =
                 format!("choose another number, or repeat `hongbao node add {id}` without its settings");
-            format!("cluster.toml has {} already: {cure}", summary(known))
+            format!("cluster.toml has {} already: {fix}", summary(known))
         })?;
         Ok(known.clone())
     }
@@ -238,8 +238,8 @@ impl Add {
 fn check_wrapping(cluster: &Cluster, node: &Node) -> Result<()> {
     let wrapping = cluster.nodes.iter().find_map(|other| Some((other.id, other.wrap_command.as_ref()?)));
     let Some((other, command)) = wrapping.filter(|_| node.wrap_command.is_none()) else { return Ok(()) };
-    let cure = format!("give --wrap-command and --unwrap-command for {}", node.id);
-    let message = format!("the other nodes wrap their keys, {other} with `{command}`: {cure}");
+    let fix = format!("give --wrap-command and --unwrap-command for {}", node.id);
+    let message = format!("the other nodes wrap their keys, {other} with `{command}`: {fix}");
     Err(OpError::new(ErrorKind::Invalid, message))
 }
 

@@ -110,9 +110,9 @@ impl Remove {
         let failure = answers.await.into_iter().find_map(|(_, answer)| answer.err());
         let Some(failure) = failure.filter(|_| !self.force) else { return Ok(()) };
         let id = leaving.id;
-        let cure = "start it and repeat the command. If its disk is lost, or it never ran, add --force";
+        let hint = "start it and repeat the command. If its disk is lost, or it never ran, add --force";
         let message =
-            format!("{id} does not answer, and its disk may hold journals of issue: {cure}\n{failure}");
+            format!("{id} does not answer, and its disk may hold journals of issue: {hint}\n{failure}");
         Err(OpError::new(ErrorKind::Refused, message))
     }
 
@@ -122,8 +122,8 @@ impl Remove {
         eprintln!("hongbao: waiting for {id} to stop issuing, and copying its journals");
         let silent = nodes::await_views(connected, std::slice::from_ref(leaving), |view| view.has_left).await;
         ErrorKind::Unavailable.unless(silent.is_empty() || self.force, || {
-            let cure = "check that it reaches the voters, and repeat the command";
-            format!("{id} is off the cluster's list, but has not confirmed that it stopped issuing: {cure}")
+            let hint = "check that it reaches the voters, and repeat the command";
+            format!("{id} is off the cluster's list, but has not confirmed that it stopped issuing: {hint}")
         })?;
         journals::hand_over(connected, leaving, self.force).await
     }
@@ -155,8 +155,8 @@ async fn revoke(connected: &Connected, dir: &ClusterDir, id: NodeId) -> Result<u
     if 0 < count {
         let body = json_body(&RevokeRequest { certificates })?;
         let answer = connected.call_any(|node| node == id, Method::POST, "/v1/certificates/revoked", body);
-        let cure = "repeat the command, which is safe";
-        let _: RevokedRecord = answer.await.map_err(|error: OpError| error.if_unknown(cure))?;
+        let hint = "repeat the command, which is safe";
+        let _: RevokedRecord = answer.await.map_err(|error: OpError| error.if_unknown(hint))?;
     } else if connected.cluster.tls_dir.is_some() {
         eprintln!(
             "hongbao: {} has no certificate of {id}: revoke it with `hongbao tls revoke`",

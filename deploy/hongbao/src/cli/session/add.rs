@@ -99,11 +99,11 @@ impl Add {
 
     async fn addition(&self) -> Result<Addition> {
         let Some(issuer) = self.issuer.clone() else {
-            let cure = "the keys of a login service need `--issuer`, the `iss` of its tokens";
-            ErrorKind::Invalid.unless(!self.is_url(), || cure.to_owned())?;
+            let hint = "the keys of a login service need `--issuer`, the `iss` of its tokens";
+            ErrorKind::Invalid.unless(!self.is_url(), || hint.to_owned())?;
             let key = VerifyingKey::load(&RealDisk, Path::new(&self.file));
             let key = key
-                .map_err(|error| format!("{error}; {cure}"))
+                .map_err(|error| format!("{error}; {hint}"))
                 .context(ErrorKind::Invalid, "reading the key")?;
             return Ok(Addition::Key(Box::new(SessionKey { key, issuer: None })));
         };

@@ -45,8 +45,8 @@ pub fn applied(
         end_ms: slot.end_ms,
     };
     let windows: Vec<SlotWindow> = amended.slots.iter().map(planned).collect();
-    let cure = "repeat `event amend`, or `plan amend` with a new --out, to plan the amendment again";
-    let mut next = switched(record, (earlier, amended), &windows, now, cure)?;
+    let hint = "repeat `event amend`, or `plan amend` with a new --out, to plan the amendment again";
+    let mut next = switched(record, (earlier, amended), &windows, now, hint)?;
     let former = record.slots.iter().filter(|window| !keeps_times(earlier, amended, window.slot));
     next.manifest = digest;
     next.steering.amendments.push(AmendmentRecord {
@@ -85,8 +85,8 @@ pub fn undone(
 ) -> Result<EventRecord> {
     let newest =
         record.steering.amendments.last().context(ErrorKind::Refused, "the event has no amendment")?;
-    let cure = "it is too late to take the amendment back; amend the later slots again instead";
-    let mut next = switched(record, (amended, earlier), &newest.former_slots, now, cure)?;
+    let hint = "it is too late to take the amendment back; amend the later slots again instead";
+    let mut next = switched(record, (amended, earlier), &newest.former_slots, now, hint)?;
     next.manifest = newest.base;
     next.steering.amendments.pop();
     next.steering.withdrawn.push(newest.id);
@@ -205,14 +205,14 @@ fn switched(
     (from, to): (&Manifest, &Manifest),
     new_times: &[SlotWindow],
     now: UnixMs,
-    cure: &str,
+    hint: &str,
 ) -> Result<EventRecord> {
     let touched = touched_slots(from, to);
     let time = |at| local_time(at, &record.timezone);
     for window in record.slots.iter().filter(|window| touched.contains(&window.slot)) {
         let has_begun = record.has_begun(window.slot, now) && !armed(Mutant::AmendIgnoresClaims);
         ErrorKind::Refused.unless(!has_begun, || {
-            format!("slot {} would change, but it began at {}: {cure}", window.id, time(window.start_ms))
+            format!("slot {} would change, but it began at {}: {hint}", window.id, time(window.start_ms))
         })?;
     }
     let mut next = EventRecord { scheme: to.scheme.clone(), slots: Vec::new(), ..record.clone() };
@@ -224,7 +224,7 @@ fn switched(
         let Some(window) = window else { continue };
         if !is_kept {
             ErrorKind::Refused.unless(now < window.start_ms, || {
-                format!("slot {} would start at {}, which is past: {cure}", window.id, time(window.start_ms))
+                format!("slot {} would start at {}, which is past: {hint}", window.id, time(window.start_ms))
             })?;
             check_span(
                 &format!("the time from now to the end of slot {}", window.id),
@@ -239,10 +239,10 @@ fn switched(
     for slot in touched {
         let rules = replanned(&next.steering.rules, [(record, from), (&next, to)], slot, now);
         next.steering.rules = rules.map_err(|error| {
-            let cure = "see `hongbao rules show`, and cancel what is in the way";
+            let hint = "see `hongbao rules show`, and cancel what is in the way";
             OpError::new(
                 ErrorKind::Refused,
-                format!("the script's windows cannot be scheduled: {error}; {cure}"),
+                format!("the script's windows cannot be scheduled: {error}; {hint}"),
             )
         })?;
     }
