@@ -46,7 +46,7 @@ pub enum Notice<'a> {
 }
 
 /// The side of a procedure that needs a person or the planner.
-pub trait Attendant: Sync {
+pub trait Frontend: Sync {
     fn tell(&self, notice: Notice<'_>);
 
     /// Loads the packets that are credited at once.
@@ -69,18 +69,18 @@ pub struct Procedure<'a> {
     pub build: &'a BuildDir,
     /// The money of that directory.
     pub money: &'a Money,
-    pub attendant: &'a dyn Attendant,
+    pub frontend: &'a dyn Frontend,
     /// Reason that the journal records.
     pub reason: &'a str,
 }
 
 impl Procedure<'_> {
     fn step(&self, what: &str) {
-        self.attendant.tell(Notice::Step(what));
+        self.frontend.tell(Notice::Step(what));
     }
 
     fn warn(&self, what: &str) {
-        self.attendant.tell(Notice::Warning(what));
+        self.frontend.tell(Notice::Warning(what));
     }
 
     fn treasury(&self) -> Treasury {
@@ -90,8 +90,8 @@ impl Procedure<'_> {
     /// Sends the nodes the keys and files that they lack. `Refused` unless two zones have every file.
     async fn push(&self) -> Result<()> {
         self.step("sending keys and ticket files");
-        let attendant = self.attendant;
-        let show = |progress| attendant.tell(Notice::Pushed(progress));
+        let frontend = self.frontend;
+        let show = |progress| frontend.tell(Notice::Pushed(progress));
         let pushed = self.build.push_showing(self.connected, &show).await?;
         for warning in copies::judge(&pushed, &self.build.roster)? {
             self.warn(&warning);
@@ -139,7 +139,7 @@ impl Procedure<'_> {
         while let Err(refusal) =
             agenda::request(self.connected, self.build, steps, delay_ms, self.reason).await
         {
-            self.attendant.await_approval(self, refusal).await?;
+            self.frontend.await_approval(self, refusal).await?;
         }
         Ok(())
     }

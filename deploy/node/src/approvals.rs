@@ -60,7 +60,7 @@ pub(crate) struct Deed {
 
 /// The parts of a new request that do not identify its deed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Particulars {
+pub(crate) struct RequestContext {
     pub reason: String,
     pub details: Option<Box<Details>>,
     pub agenda: Option<Box<Agenda>>,
@@ -191,13 +191,13 @@ pub(crate) async fn ask_once(
     kv: &dyn Kv,
     asker: &str,
     deed: &Deed,
-    particulars: &Particulars,
+    request_context: &RequestContext,
     now: UnixMs,
 ) -> Result<String> {
     let requests = all(kv).await?;
     match newest(&requests, asker, &deed.sentence, now) {
         Some((id, _)) => Ok(id.clone()),
-        None => store(kv, &requests, deed, &request(asker, deed, particulars, now)).await,
+        None => store(kv, &requests, deed, &request(asker, deed, request_context, now)).await,
     }
 }
 
@@ -206,12 +206,12 @@ pub(crate) async fn take(
     kv: &dyn Kv,
     asker: &str,
     deed: &Deed,
-    particulars: &Particulars,
+    request_context: &RequestContext,
     now: UnixMs,
 ) -> Result<Permit> {
     let requests = &all(kv).await?;
     let ask_in =
-        |round| ask(kv, requests, deed, Approval { round, ..request(asker, deed, particulars, now) });
+        |round| ask(kv, requests, deed, Approval { round, ..request(asker, deed, request_context, now) });
     let Some((id, _)) = newest(requests, asker, &deed.sentence, now) else {
         return Err(ask_in(0).await?);
     };
@@ -225,7 +225,7 @@ pub(crate) async fn take(
             Next::Begin => {
                 let permit = Permit::of(id, &record);
                 // A node of release 0.2.0 drops the agenda when it records an approval.
-                let agenda = record.agenda.or_else(|| particulars.agenda.clone());
+                let agenda = record.agenda.or_else(|| request_context.agenda.clone());
                 let in_use =
                     Approval { state: ApprovalState::InUse, version: deed.end.version(), agenda, ..record };
                 Ok(Update::write(in_use, permit))
@@ -236,8 +236,8 @@ pub(crate) async fn take(
     permit.context(ErrorKind::Unverified, format!("approval {id} names no approver"))
 }
 
-fn request(asker: &str, deed: &Deed, particulars: &Particulars, now: UnixMs) -> Approval {
-    let Particulars { reason, details, agenda, invited } = particulars.clone();
+fn request(asker: &str, deed: &Deed, request_context: &RequestContext, now: UnixMs) -> Approval {
+    let RequestContext { reason, details, agenda, invited } = request_context.clone();
     Approval {
         format: FORMAT,
         deed: described(deed),

@@ -52,7 +52,7 @@ use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
 use crate::groups::keeper::Keeper;
 use crate::groups::mover::Mover;
-use crate::office::{Desk, Site};
+use crate::office::{NodeAccess, Site};
 use crate::payments::Payments;
 use crate::payouts::payer::{self, PayerRole};
 use crate::peers::layout::{self, Layout, Witnesses};
@@ -170,8 +170,8 @@ impl Running {
 
     /// Serves the office, which closes together with the admin port.
     pub(crate) fn serve_office(&mut self, incoming: Incoming, site: Site) {
-        if let Some((desk, port)) = self.services.office.take() {
-            self.services.tasks.serve(incoming, site(desk), *port);
+        if let Some((node_access, port)) = self.services.office.take() {
+            self.services.tasks.serve(incoming, site(node_access), *port);
         }
     }
 
@@ -353,7 +353,7 @@ struct Services {
     users: Tasks,
     tasks: Tasks,
     /// The parts of the office, until it is served.
-    office: Option<(Desk, Box<Port>)>,
+    office: Option<(NodeAccess, Box<Port>)>,
 }
 
 impl Services {
@@ -402,7 +402,7 @@ impl Services {
         if admin.cluster.office.is_some() {
             tasks.run((Arc::clone(&admin.access), Arc::clone(&admin.store)), participants::keep_saved);
         }
-        let office = limits.office.map(|port| (Desk::new(Arc::clone(&admin), token.clone()), port));
+        let office = limits.office.map(|port| (NodeAccess::new(Arc::clone(&admin), token.clone()), port));
         tasks.serve(ports.admin, endpoints::router(admin, token), limits.admin);
         (Services { peers, users, tasks, office }, failures)
     }

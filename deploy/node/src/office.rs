@@ -29,10 +29,10 @@ use crate::context::AdminContext;
 use crate::endpoints;
 
 /// A function that builds the office's routes.
-pub type Site = fn(Desk) -> Router;
+pub type Site = fn(NodeAccess) -> Router;
 
 /// The node, as its office sees it.
-pub struct Desk {
+pub struct NodeAccess {
     admin: Arc<AdminContext>,
     endpoints: Router,
     /// The cluster's token, which never leaves the node.
@@ -40,10 +40,10 @@ pub struct Desk {
     audiences: Arc<Audiences>,
 }
 
-impl Desk {
-    pub(crate) fn new(admin: Arc<AdminContext>, token: Option<String>) -> Desk {
+impl NodeAccess {
+    pub(crate) fn new(admin: Arc<AdminContext>, token: Option<String>) -> NodeAccess {
         let endpoints = endpoints::router(Arc::clone(&admin), token.clone());
-        Desk { admin, endpoints, token, audiences: Arc::default() }
+        NodeAccess { admin, endpoints, token, audiences: Arc::default() }
     }
 
     /// Calls the admin API in this process, without a certificate. The admin port trusts such callers with the

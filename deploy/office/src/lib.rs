@@ -28,7 +28,7 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use monitor::web::{File, SHARED, file, respond};
-use node::office::Desk;
+use node::office::NodeAccess;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -58,15 +58,15 @@ const PARTS: [File; 9] = [
 ];
 
 /// Returns the routes of a node's office.
-pub fn site(desk: Desk) -> Router {
-    let office = Arc::new(Office { desk, watch: Arc::default() });
+pub fn site(node_access: NodeAccess) -> Router {
+    let office = Arc::new(Office { node_access, watch: Arc::default() });
     Router::new().fallback(move |request: Request| async move {
         Box::pin(office.answer(request)).await.unwrap_or_else(refusal)
     })
 }
 
 struct Office {
-    desk: Desk,
+    node_access: NodeAccess,
     watch: Arc<Watch>,
 }
 
@@ -108,9 +108,9 @@ impl Office {
                 check_pause(&parse(&body)?)?;
                 pass_on(body).await?
             }
-            Route::Audience(build) => json!(self.desk.audience(build).await?),
-            Route::User => Box::pin(user::look_up(&self.desk, &parse::<LookUp>(&body)?.user)).await?,
-            Route::Picture => json!(self.watch.picture(&self.desk)),
+            Route::Audience(build) => json!(self.node_access.audience(build).await?),
+            Route::User => Box::pin(user::look_up(&self.node_access, &parse::<LookUp>(&body)?.user)).await?,
+            Route::Picture => json!(self.watch.picture(&self.node_access)),
         };
         Ok(answer)
     }
@@ -134,7 +134,7 @@ impl Office {
             request = request.header(AUTHORIZATION, token);
         }
         let request = request.body(Body::from(body)).context(ErrorKind::Invalid, "passing the request on")?;
-        let (answer, body) = self.desk.call(request).await.into_parts();
+        let (answer, body) = self.node_access.call(request).await.into_parts();
         let body =
             to_bytes(body, ANSWER_BYTES_MAX).await.context(ErrorKind::Unknown, "reading the answer")?;
         if !answer.status.is_success() {

@@ -4,15 +4,15 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::money::support::Support;
 use admin::money::user_report::{History, deleted};
 use admin::text::rfc3339;
-use node::office::Desk;
+use node::office::NodeAccess;
 use serde_json::{Value, json};
 use ticket::user::Login;
 
 /// Returns the `events` of `hongbao user show`, each with its name and time zone.
-pub(super) async fn look_up(desk: &Desk, id: &str) -> Result<Value> {
+pub(super) async fn look_up(node_access: &NodeAccess, id: &str) -> Result<Value> {
     let login = id.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?;
-    let user = desk.user(login).await?;
-    let reader = desk.reader();
+    let user = node_access.user(login).await?;
+    let reader = node_access.reader();
     let support = Support::connect(&reader).await?;
     let deleted = deleted::notes(&reader).await;
     let mut events = Vec::new();
@@ -21,7 +21,7 @@ pub(super) async fn look_up(desk: &Desk, id: &str) -> Result<Value> {
             continue;
         }
         let history = History::read(&reader, &support, build, record.as_ref(), &user).await?;
-        let mut report = history.report(desk.now(), &rfc3339)?;
+        let mut report = history.report(node_access.now(), &rfc3339)?;
         if let Some(record) = &record {
             report["name"] = record.title().into();
             report["timezone"] = record.timezone.as_str().into();

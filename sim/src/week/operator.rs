@@ -3,9 +3,9 @@
 //! Invariant: a step may be refused only if [`may_be_refused`] says so, or while a restored cluster has not caught
 //! up. Any other failure ends the week.
 
-mod attendant;
 mod events;
 mod files;
+mod frontend;
 mod holds;
 mod launches;
 mod machines;

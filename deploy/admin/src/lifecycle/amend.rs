@@ -60,7 +60,7 @@ impl<'a> Procedure<'a> {
             let is_new = report.active()?.manifest != self.build.digest;
             if is_new {
                 let would = amend::amend(self.connected, &self.amend_request(true).await?).await?;
-                self.attendant.review(&self, &would.report).await?;
+                self.frontend.review(&self, &would.report).await?;
                 self.obtain_approval(&self.amend_steps(base).await?).await?;
                 self.step("switching to the amendment");
             }
@@ -97,7 +97,7 @@ impl<'a> Procedure<'a> {
 
     /// Loads the amendment's large packets. That is allowed only for a while; without it they wait for reconcile.
     async fn load_large_packets(&self) -> Result<()> {
-        match self.attendant.load_instant(self).await {
+        match self.frontend.load_instant(self).await {
             Ok(_) => {}
             Err(error) if error.find_cause().is_some_and(|cause| matches!(cause, KvError::Denied(_))) => {
                 self.warn(&format!(

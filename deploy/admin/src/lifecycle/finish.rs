@@ -157,7 +157,7 @@ impl<'a> Procedure<'a> {
             }
             // Accepted findings need an approval of their own.
             while let Err(refusal) = Box::pin(self.release(&mut report, options)).await {
-                self.attendant.await_approval(&self, refusal).await?;
+                self.frontend.await_approval(&self, refusal).await?;
             }
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
                 return Ok(FinishOutcome::Waiting(wait));
@@ -343,7 +343,7 @@ impl<'a> Procedure<'a> {
             let line = format!("waiting: {}", wait.summary(&self.build.manifest.timezone));
             match last.replace(wait) {
                 None => self.step(&line),
-                Some(earlier) if earlier != wait => self.attendant.tell(Notice::Waiting(&line)),
+                Some(earlier) if earlier != wait => self.frontend.tell(Notice::Waiting(&line)),
                 Some(_) => {}
             }
             poll.again().await;

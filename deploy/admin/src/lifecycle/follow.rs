@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const PUSH_EVERY: Duration = Duration::from_secs(30);
 
 /// The result of following under one set of limits.
-enum Stint {
+enum FollowRun {
     Ended(Option<Box<Followed>>),
     /// The limits have to be renewed.
     Outgrown,
@@ -45,32 +45,32 @@ impl<'a> Procedure<'a> {
             };
             let mut build = self.build.clone();
             loop {
-                match Box::pin(self.follow_stint(&mut build, &mut options, tell)).await {
-                    Ok(Stint::Ended(followed)) => return Ok(followed.map(|followed| *followed)),
-                    Ok(Stint::Outgrown) => {}
+                match Box::pin(self.follow_run(&mut build, &mut options, tell)).await {
+                    Ok(FollowRun::Ended(followed)) => return Ok(followed.map(|followed| *followed)),
+                    Ok(FollowRun::Outgrown) => {}
                     Err(error) if error.is_transient() => {
-                        self.attendant.tell(Notice::Waiting(&format!("waiting for the cluster: {error}")));
+                        self.frontend.tell(Notice::Waiting(&format!("waiting for the cluster: {error}")));
                         sleep(LOOK_EVERY).await;
                     }
-                    Err(error) => self.attendant.await_approval(&self, error).await?,
+                    Err(error) => self.frontend.await_approval(&self, error).await?,
                 }
             }
         })
     }
 
-    async fn follow_stint(
+    async fn follow_run(
         &self,
         build: &mut BuildDir,
         options: &mut FollowOptions,
         tell: &mut (dyn FnMut(&Progress) + Send),
-    ) -> Result<Stint> {
+    ) -> Result<FollowRun> {
         // The first slot may be days away, and this command may not live to see it.
         if let Some(delay) = options.delay {
             self.money.remember_delay(self.connected, delay, self.reason).await?;
             options.delay = None;
         }
         if !self.await_first_slot().await? {
-            return Ok(Stint::Ended(None));
+            return Ok(FollowRun::Ended(None));
         }
         let approved = options.ceiling.unwrap_or(build.manifest.amount_fen);
         let in_force = self.in_force().await?;
@@ -93,12 +93,12 @@ impl<'a> Procedure<'a> {
         let followed = tokio::select! {
             biased;
             followed = treasury.follow(self.connected, options, tell) => followed?,
-            () = self.watch(options, &limits) => return Ok(Stint::Outgrown),
+            () = self.watch(options, &limits) => return Ok(FollowRun::Outgrown),
         };
         if followed.ending == Ending::Amended && self.in_force().await?.digest != build.digest {
-            return Ok(Stint::Outgrown);
+            return Ok(FollowRun::Outgrown);
         }
-        Ok(Stint::Ended(Some(Box::new(followed))))
+        Ok(FollowRun::Ended(Some(Box::new(followed))))
     }
 
     /// Waits until packets go out, because the first release starts the time that a back end allows. Returns false

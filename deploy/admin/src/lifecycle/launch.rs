@@ -88,13 +88,13 @@ impl<'a> Procedure<'a> {
                 return Box::pin(self.resume_launch(&event, options)).await;
             }
             self.push().await?;
-            self.attendant.load_instant(&self).await?;
+            self.frontend.load_instant(&self).await?;
             if let Some(pages) = &options.pages {
                 self.publish(pages).await?;
             }
             self.check_health().await?;
             let would = self.activate(options, true).await?;
-            self.attendant.review(&self, &would.report).await?;
+            self.frontend.review(&self, &would.report).await?;
 
             let mut steps = vec![AgendaStep::Activate { accept: options.accept.clone() }];
             steps.extend(self.follow_step(options));
@@ -137,10 +137,10 @@ impl<'a> Procedure<'a> {
     /// Runs the checks of `doctor`. `Unhealthy` unless the cluster is ready for the build.
     async fn check_health(&self) -> Result<()> {
         self.step("checking the cluster");
-        let caller = self.attendant.caller(self.connected)?;
+        let caller = self.frontend.caller(self.connected)?;
         let checks =
             doctor::examine_for_launch(self.connected, &caller, Some(self.build.roster.clone())).await;
-        self.attendant.tell(Notice::Checked(&checks));
+        self.frontend.tell(Notice::Checked(&checks));
         checks.verdict()
     }
 

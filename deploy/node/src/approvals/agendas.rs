@@ -12,7 +12,7 @@ use ticket::control::encode;
 use ticket::digest::Digest;
 use world::UnixMs;
 
-use super::{ATTEMPTS_MAX, Deed, Particulars, Permit, all, contended, key, newest, request, store};
+use super::{ATTEMPTS_MAX, Deed, Permit, RequestContext, all, contended, key, newest, request, store};
 
 /// Approves `deed` as a step of the agenda `id`, which must cover it. `None` if the agenda has ended meanwhile, or
 /// if this is its switch and that was begun at another version.
@@ -29,7 +29,7 @@ pub(crate) async fn take_step(kv: &dyn Kv, id: &str, deed: &Deed, now: UnixMs) -
         round: earlier.map_or(0, |(_, earlier)| earlier.record.round.saturating_add(1)),
         version: deed.end.version(),
         step_of: Some(id.to_owned()),
-        ..request(&whole.asked_by, deed, &Particulars::default(), now)
+        ..request(&whole.asked_by, deed, &RequestContext::default(), now)
     };
     let step_id = store(kv, &requests, deed, &step).await?;
     Ok(Permit::of(&step_id, &step))

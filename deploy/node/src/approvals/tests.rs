@@ -20,7 +20,8 @@ pub fn id_in(refusal: &str) -> &str {
 
 /// Has ada ask for a deed and bob approve it; returns the request's id.
 pub async fn approved(kv: &dyn Kv, deed: &Deed) -> String {
-    let refusal = take(kv, "ada", deed, &Particulars::default(), NOW).await.expect_err("nobody has approved");
+    let refusal =
+        take(kv, "ada", deed, &RequestContext::default(), NOW).await.expect_err("nobody has approved");
     let id = id_in(&refusal.message);
     approve(kv, id, "bob", NOW).await.expect("approved");
     id.to_owned()
@@ -38,11 +39,11 @@ async fn an_approval_is_for_no_deed_that_was_made_to_look_like_it() {
     });
     let (asked, other) = alike.expect("two of so many");
     approved(&kv, &deed(&asked, 0)).await;
-    take(&kv, "ada", &deed(&other, 0), &Particulars::default(), NOW)
+    take(&kv, "ada", &deed(&other, 0), &RequestContext::default(), NOW)
         .await
         .expect_err("nobody has approved that");
     assert_eq!(
-        take(&kv, "ada", &deed(&asked, 0), &Particulars::default(), NOW).await.expect("approved").approver,
+        take(&kv, "ada", &deed(&asked, 0), &RequestContext::default(), NOW).await.expect("approved").approver,
         "bob"
     );
 }
@@ -57,7 +58,7 @@ async fn of_requests_that_race_at_several_nodes_only_those_for_one_version_pass(
             let kv = kv.through(Injector::lossy(seed * 6 + node));
             let version = (node % 3).cast_signed();
             async move {
-                take(&kv, "ada", &deed("close", version), &Particulars::default(), NOW)
+                take(&kv, "ada", &deed("close", version), &RequestContext::default(), NOW)
                     .await
                     .ok()
                     .map(|_| version)
@@ -74,14 +75,15 @@ async fn of_requests_that_race_at_several_nodes_only_those_for_one_version_pass(
 async fn a_late_approve_neither_revives_an_approval_nor_reaches_the_next_request() {
     let kv = LocalKv::new(1);
     let first = approved(&kv, &deed("close", 0)).await;
-    take(&kv, "ada", &deed("close", 0), &Particulars::default(), NOW).await.expect("approved");
+    take(&kv, "ada", &deed("close", 0), &RequestContext::default(), NOW).await.expect("approved");
     spend(&kv, &first).await.expect("spent");
-    let refusal = take(&kv, "ada", &deed("close", 2), &Particulars::default(), NOW).await.expect_err("spent");
+    let refusal =
+        take(&kv, "ada", &deed("close", 2), &RequestContext::default(), NOW).await.expect_err("spent");
     assert_ne!(id_in(&refusal.message), first);
 
     let late = approve(&kv, &first, "bob", NOW).await.expect_err("it is used");
     assert_eq!(late.kind, ErrorKind::Conflict);
-    take(&kv, "ada", &deed("close", 2), &Particulars::default(), NOW).await.expect_err("it still waits");
+    take(&kv, "ada", &deed("close", 2), &RequestContext::default(), NOW).await.expect_err("it still waits");
 }
 
 #[tokio::test]
@@ -91,7 +93,10 @@ async fn the_first_approver_stays_the_approver() {
     approve(&kv, &id, "bob", NOW).await.expect("bob may repeat his command");
     approve(&kv, &id, "cy", NOW).await.expect_err("bob was first");
     assert_eq!(
-        take(&kv, "ada", &deed("close", 0), &Particulars::default(), NOW).await.expect("approved").approver,
+        take(&kv, "ada", &deed("close", 0), &RequestContext::default(), NOW)
+            .await
+            .expect("approved")
+            .approver,
         "bob"
     );
 }
@@ -101,7 +106,9 @@ async fn an_approval_expires_after_an_hour_and_is_cleared_away() {
     let kv = LocalKv::new(1);
     approved(&kv, &deed("close", 0)).await;
     approved(&kv, &deed("end", 0)).await;
-    take(&kv, "ada", &deed("close", 0), &Particulars::default(), AFTER_AN_HOUR).await.expect_err("expired");
+    take(&kv, "ada", &deed("close", 0), &RequestContext::default(), AFTER_AN_HOUR)
+        .await
+        .expect_err("expired");
     let states: Vec<_> = all(&kv).await.expect("read").into_values().map(|it| it.record.state).collect();
     assert_eq!(states, [ApprovalState::Waiting]);
 }
@@ -122,7 +129,7 @@ async fn an_approved_credit_covers_only_its_own_build() {
     let sentence = format!("{}, in spite of these findings: row 1", credit_of(build));
     let credit = Deed { sentence, figures: None, end: DeedEnd::PeersPort };
     approved(&kv, &credit).await;
-    take(&kv, "ada", &credit, &Particulars::default(), NOW).await.expect("approved");
+    take(&kv, "ada", &credit, &RequestContext::default(), NOW).await.expect("approved");
     assert_eq!(credited_builds(&kv, NOW).await.expect("read"), [build]);
 }
 
@@ -145,5 +152,5 @@ async fn an_approval_of_version_0_1_0_is_listed_and_allows_nothing() {
     assert_eq!(credited_builds(&kv, NOW).await.expect("read"), []);
     approve(&kv, id, "bob", NOW).await.expect_err("obsolete");
     let credit = Deed { sentence, figures: None, end: DeedEnd::PeersPort };
-    take(&kv, "ada", &credit, &Particulars::default(), NOW).await.expect_err("she has to ask again");
+    take(&kv, "ada", &credit, &RequestContext::default(), NOW).await.expect_err("she has to ask again");
 }

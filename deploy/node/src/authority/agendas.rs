@@ -29,7 +29,7 @@ use ticket::money::Fen;
 use world::UnixMs;
 
 use self::cover::Attempt;
-use crate::approvals::{self, Deed, DeedEnd, Next, Particulars, Permit};
+use crate::approvals::{self, Deed, DeedEnd, Next, Permit, RequestContext};
 use crate::authority::deeds::{Judge, event_sentence};
 use crate::authority::proposal::Proposal;
 use crate::payouts::rules::Asker;
@@ -110,17 +110,17 @@ impl Judge<'_> {
         {
             return Ok(permit);
         }
-        let mut particulars = Particulars { reason: reason.to_owned(), ..Particulars::default() };
+        let mut request_context = RequestContext { reason: reason.to_owned(), ..RequestContext::default() };
         if let Proposal::Agenda(request) = proposal {
             let drafted = Box::pin(self.agenda(request)).await?;
             let same = drafted.filter(|(drafted, _)| drafted.sentence == deed.sentence);
-            particulars.agenda = same.map(|(_, agenda)| Box::new(agenda));
+            request_context.agenda = same.map(|(_, agenda)| Box::new(agenda));
         }
         if next == Next::AskAgain {
-            let details = Box::pin(self.details(proposal, particulars.agenda.as_deref())).await?;
-            particulars.details = Some(Box::new(details));
+            let details = Box::pin(self.details(proposal, request_context.agenda.as_deref())).await?;
+            request_context.details = Some(Box::new(details));
         }
-        approvals::take(self.kv, self.asker, deed, &particulars, self.now).await
+        approvals::take(self.kv, self.asker, deed, &request_context, self.now).await
     }
 
     async fn use_agenda(&self, proposal: &Proposal, deed: &Deed) -> Result<Option<Permit>> {

@@ -323,7 +323,7 @@ mod tests {
     use world::subject::NodeRole;
 
     use super::*;
-    use crate::approvals::{Deed, DeedEnd, Particulars};
+    use crate::approvals::{Deed, DeedEnd, RequestContext};
 
     fn peers_port(writes: Arc<DirectWrites>) -> Journalled {
         let checked = Checked { port: world::rights::PortKind::Peers, routes: Routes::default() };
@@ -410,7 +410,7 @@ mod tests {
         let digest = Digest::of(b"letters");
         let deed = Deed { sentence: approvals::purge_of(digest), figures: None, end: DeedEnd::PeersPort };
         approvals::tests::approved(&*kv, &deed).await;
-        approvals::take(&*kv, "ada", &deed, &Particulars::default(), clock.now()).await.expect("approved");
+        approvals::take(&*kv, "ada", &deed, &RequestContext::default(), clock.now()).await.expect("approved");
         for others in [(3, vec![7, 8]), (2, vec![7, 9])] {
             approvals::begin_purge(&*kv, digest, &[others].into(), clock.now()).await.expect("noted");
             assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);

@@ -24,7 +24,7 @@ use ticket::digest::Digest;
 use world::UnixMs;
 use world::subject::PersonRole::Treasurer;
 
-use crate::approvals::{self, Deed, DeedEnd, Particulars};
+use crate::approvals::{self, Deed, DeedEnd, RequestContext};
 use crate::authority::details;
 use crate::authority::people::{self, People, UNKNOWN_REVISION};
 use crate::span::DAY_MS;
@@ -208,8 +208,9 @@ async fn ask(kv: &dyn Kv, person: PersonRequest, record: &Record, now: UnixMs) -
     let mut step = details::treasurer(&person);
     step.figures.push(FigureName::InvitedBy.checked().text(inviter));
     let details = Some(Box::new(Details { steps: vec![step], ..Details::default() }));
-    let particulars = Particulars { details, invited: Some(Box::new(person)), ..Particulars::default() };
-    approvals::ask_once(kv, inviter, &deed, &particulars, now).await
+    let request_context =
+        RequestContext { details, invited: Some(Box::new(person)), ..RequestContext::default() };
+    approvals::ask_once(kv, inviter, &deed, &request_context, now).await
 }
 
 /// Approves any request. That of an invited treasurer is carried out at once, because nobody repeats a command.

@@ -60,13 +60,13 @@ pub struct Amender {
     /// The inputs of each edition.
     terms: Mutex<BTreeMap<Edition, Terms>>,
     /// Chance for the particulars, held while an amendment is under way. `None` once the faults are over.
-    desk: tokio::sync::Mutex<Option<Stream>>,
+    node_access: tokio::sync::Mutex<Option<Stream>>,
 }
 
 impl Amender {
     pub fn new(seed: u64, disk: SimDisk) -> Amender {
-        let desk = Some(stream(seed, Purpose::Amendments, 0)).into();
-        Amender { disk, terms: Mutex::default(), desk }
+        let node_access = Some(stream(seed, Purpose::Amendments, 0)).into();
+        Amender { disk, terms: Mutex::default(), node_access }
     }
 
     pub fn add(&self, edition: Edition, terms: Terms) {
@@ -167,8 +167,8 @@ impl Tools {
 
     /// Amends the event, and says what has changed. If the event has overtaken the plan, it plans again.
     pub async fn amend(&self, changes: Changes) -> Result<String, OpError> {
-        let mut desk = self.amender.desk.lock().await;
-        let chance = desk.as_mut().ok_or_else(too_late)?;
+        let mut node_access = self.amender.node_access.lock().await;
+        let chance = node_access.as_mut().ok_or_else(too_late)?;
         for _ in 1..PLANS {
             match self.amend_once(changes, chance).await {
                 Err(OpError { kind: ErrorKind::Refused | ErrorKind::Conflict, message, .. }) => {
@@ -197,8 +197,8 @@ impl Tools {
 
     /// Runs `deploy amend --undo` for the newest amendment.
     pub async fn undo(&self) -> Result<String, OpError> {
-        let desk = self.amender.desk.lock().await;
-        desk.as_ref().ok_or_else(too_late)?;
+        let node_access = self.amender.node_access.lock().await;
+        node_access.as_ref().ok_or_else(too_late)?;
         let (event, _) = self.look().await?;
         let id = event.edition().amendment.context(ErrorKind::Refused, "no amendment is in force")?;
         self.switch(&self.shared.editions.get(event.edition()).dir, true).await?;
@@ -300,7 +300,7 @@ impl Tools {
     pub(super) async fn finish_amending(&self) -> Result<(), OpError> {
         if self.knobs.amended {
             self.shared.wait_for("the last amendment");
-            *self.amender.desk.lock().await = None;
+            *self.amender.node_access.lock().await = None;
         }
         if !self.knobs.stops_sponsors {
             return Ok(());

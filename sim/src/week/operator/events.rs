@@ -22,7 +22,7 @@ use ticket::control::EventRecord;
 use ticket::rules::{UNSET, sponsor_key};
 use world::rng::Seed;
 
-use super::attendant::procedure;
+use super::frontend::procedure;
 use super::launches::{backup, folder};
 use super::{Done, Event, Operator, Phase, not_yet, skip_to};
 use crate::env::time;

@@ -15,7 +15,7 @@ use rand::RngExt;
 use ticket::manifest::{Manifest, publish_signed};
 use ticket::sign::SigningKey;
 
-use super::attendant::procedure;
+use super::frontend::procedure;
 use super::{Done, Operator, Phase, not_yet};
 use crate::drill::Slots;
 use crate::env::time::EPOCH_MS;

@@ -19,7 +19,7 @@ use payment::reconcile::{FindingKind, Report};
 use ticket::control::EventState;
 use world::UnixMs;
 
-use super::attendant::procedure;
+use super::frontend::procedure;
 use super::users::ALL_RELEASED_PERCENT;
 use super::{AGAIN_AFTER, Done, HOUR, Operator, Phase, REASON, not_yet, skip_to};
 use crate::env::time;

@@ -93,12 +93,12 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
     planner::exit_on_interrupt();
     shell::hint::name_build(&build.path);
     let money = Money::connect(&connected, &build).await?;
-    let attendant = &Terminal::new(&place.target, common, &connected);
+    let frontend = &Terminal::new(&place.target, common, &connected);
     let procedure = Procedure {
         connected: &connected,
         build: &build,
         money: &money,
-        attendant,
+        frontend,
         reason: common.why.text(),
     };
     let outcome = procedure.amend(&base, pages.as_ref()).await?;

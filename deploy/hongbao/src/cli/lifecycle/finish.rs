@@ -77,12 +77,12 @@ pub(super) async fn run(args: &FinishArgs, format: Format) -> Result<()> {
         build = newest(&connected, &build.path)?;
     }
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
-    let attendant = &Terminal::new(&place.target, common, &connected);
+    let frontend = &Terminal::new(&place.target, common, &connected);
     let procedure = Procedure {
         connected: &connected,
         build: &build,
         money: &money,
-        attendant,
+        frontend,
         reason: common.why.text(),
     };
     let options = FinishOptions {

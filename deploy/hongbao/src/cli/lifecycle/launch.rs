@@ -128,12 +128,12 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
         catch_up::if_behind(&connected, &build).await?;
     }
     let money = Money::connect(&connected, &build).await?;
-    let attendant = &Terminal::new(target, common, &connected);
+    let frontend = &Terminal::new(target, common, &connected);
     let procedure = Procedure {
         connected: &connected,
         build: &build,
         money: &money,
-        attendant,
+        frontend,
         reason: common.why.text(),
     };
     let accept = args.accept.iter().copied().collect();

@@ -7,7 +7,7 @@ use admin::connection::Connected;
 use admin::doctor::Caller;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::PushProgress;
-use admin::lifecycle::{Attendant, Notice, Pending, Procedure};
+use admin::lifecycle::{Frontend, Notice, Pending, Procedure};
 use clap::Args;
 use shell::options::{Target, Why};
 use shell::progress::{self, Meter};
@@ -82,7 +82,7 @@ impl<'a> Terminal<'a> {
     }
 }
 
-impl Attendant for Terminal<'_> {
+impl Frontend for Terminal<'_> {
     fn tell(&self, notice: Notice<'_>) {
         match notice {
             Notice::Step(what) => eprintln!("==> {what}"),

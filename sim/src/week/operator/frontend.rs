@@ -4,7 +4,7 @@ use admin::api::EventReport;
 use admin::connection::Connected;
 use admin::doctor::Caller;
 use admin::error::{OpError, Result};
-use admin::lifecycle::{Attendant, Notice, Pending, Procedure};
+use admin::lifecycle::{Frontend, Notice, Pending, Procedure};
 use admin::money::release::Treasury;
 
 use super::REASON;
@@ -18,12 +18,12 @@ pub(super) fn procedure<'a>(connected: &'a Connected, treasury: &'a Treasury) ->
         connected,
         build: treasury.build(),
         money: treasury.money(),
-        attendant: &Script,
+        frontend: &Script,
         reason: REASON,
     }
 }
 
-impl Attendant for Script {
+impl Frontend for Script {
     fn tell(&self, notice: Notice<'_>) {
         tracing::info!(target: "sim::operator", ?notice);
     }
