@@ -150,7 +150,7 @@ mod tests {
     use std::ops::Range;
 
     use ticket::id::{FileNo, UserId};
-    use ticket::journal::{held_chunks, open_chunk};
+    use ticket::journal::{open_chunk, stored_chunks};
     use world::disk::RealDisk;
 
     use super::*;
@@ -176,7 +176,7 @@ mod tests {
     fn written(dir: &Path) -> BTreeSet<u32> {
         let dir = build_dir(dir, BUILD);
         let mut indices = BTreeSet::new();
-        for (number, name) in (0..).zip(held_chunks(&RealDisk, &dir).expect("listed")) {
+        for (number, name) in (0..).zip(stored_chunks(&RealDisk, &dir).expect("listed")) {
             assert_eq!(name.number, number);
             let bytes = RealDisk.read(&name.path_in(&dir)).expect("read");
             let key = SigningKey::from_bytes([7; 32]).verifying_key();
@@ -192,7 +192,7 @@ mod tests {
     async fn every_entry_is_written_within_a_second_and_the_rest_when_nothing_issues_any_more() {
         let dir = tempfile::tempdir().expect("tempdir");
         let journal = journal(dir.path());
-        let begun = held_chunks(&RealDisk, &build_dir(dir.path(), BUILD)).expect("listed");
+        let begun = stored_chunks(&RealDisk, &build_dir(dir.path(), BUILD)).expect("listed");
         assert_eq!((begun.len(), written(dir.path()).len()), (1, 0), "it is there before the first packet");
         let place = (Arc::new(RealDisk) as Arc<dyn Disk>, dir.path().to_owned());
         let kept = tokio::spawn(keep(journal.clone(), place, |lost| assert_eq!(lost, 0)));

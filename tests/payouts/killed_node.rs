@@ -11,7 +11,7 @@ use access_client::wire::{ticket_of, ticket_text};
 use admin::event::distribute::BuildDir;
 use tests::{Background, DevCluster, eventually, path, program};
 use ticket::id::{BuildId, UserId};
-use ticket::journal::held_chunks;
+use ticket::journal::stored_chunks;
 use ticket::keys::{NodeSealKey, SealMaster};
 use ticket::seal::{Issue, NodeSealer, Unsealer};
 use world::disk::RealDisk;
@@ -25,7 +25,7 @@ fn kill_before_the_journal(cluster: &DevCluster, build: BuildId) {
     eventually("the others serve", || (cluster.run("slot list").code == 0).then_some(()));
     for node in ["a1", "b1", "c1"] {
         let dir = build_dir(&cluster.data_dir(node), build);
-        let chunks = held_chunks(&RealDisk, &dir).expect("listed");
+        let chunks = stored_chunks(&RealDisk, &dir).expect("listed");
         for name in chunks.iter().filter(|name| name.number > 0) {
             std::fs::remove_file(name.path_in(&dir)).expect("removed");
         }
@@ -58,7 +58,7 @@ fn a_killed_nodes_winners_are_paid_and_a_thief_of_its_key_gets_only_what_the_kil
     let tokens = [1, 2, 3].map(|user| cluster.user(user));
     let [first, second, third] = tokens.each_ref().map(|token| cluster.ticket(KILLED, token));
     eventually("the journal's beginning is copied", || {
-        let copies = held_chunks(&RealDisk, &build_dir(&cluster.data_dir("a1"), build)).ok()?;
+        let copies = stored_chunks(&RealDisk, &build_dir(&cluster.data_dir("a1"), build)).ok()?;
         copies.into_iter().find(|name| name.issuer.node.to_string() == KILLED)
     });
     kill_before_the_journal(&cluster, build);

@@ -173,7 +173,7 @@ pub fn publish_chunk(disk: &dyn Disk, build_dir: &Path, name: ChunkName, bytes: 
 }
 
 /// Lists the chunks in a build's folder, without verifying them.
-pub fn held_chunks(disk: &dyn Disk, build_dir: &Path) -> io::Result<BTreeSet<ChunkName>> {
+pub fn stored_chunks(disk: &dyn Disk, build_dir: &Path) -> io::Result<BTreeSet<ChunkName>> {
     let dir = build_dir.join(FOLDER);
     let names = if disk.exists(&dir) { disk.list(&dir)? } else { Vec::new() };
     // Those that are still written have another ending.
@@ -245,13 +245,13 @@ mod tests {
     fn chunks_are_found_by_their_names_and_nothing_else_is() {
         let dir = tempfile::tempdir().expect("tempdir");
         let (_, bytes) = chunk();
-        assert_eq!(held_chunks(&RealDisk, dir.path()).expect("listed"), BTreeSet::new());
+        assert_eq!(stored_chunks(&RealDisk, dir.path()).expect("listed"), BTreeSet::new());
         publish_chunk(&RealDisk, dir.path(), name(), &bytes).expect("published");
         for other in ["b2-3-58.hbj.partial", "b2-03-58.hbj", "notes", "b2-3-58-1.hbj", "../b2-3-58.hbj"] {
             assert!(other.parse::<ChunkName>().is_err(), "{other}");
         }
         std::fs::write(dir.path().join("journals/b2-3-58.hbj.partial"), b"half").expect("written");
-        assert_eq!(held_chunks(&RealDisk, dir.path()).expect("listed"), BTreeSet::from([name()]));
+        assert_eq!(stored_chunks(&RealDisk, dir.path()).expect("listed"), BTreeSet::from([name()]));
         assert_eq!(RealDisk.read(&name().path_in(dir.path())).expect("read"), bytes);
     }
 }

@@ -207,7 +207,7 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
     let behind = restore_warnings(connected).await.map(|found| found.into_iter().map(warning).collect());
     checks.add_asked("restore", "no event has to catch up after a restore", behind);
     check_resources(checks, connected).await;
-    let chain = journal::read(connected).await.and_then(|held| journal::join(Vec::new(), held));
+    let chain = journal::read(connected).await.and_then(|stored| journal::join(Vec::new(), stored));
     checks.add_asked("journal", "no command was altered or removed", chain.map(|_| Vec::new()));
     if connected.cluster.payout.is_some() {
         let report = payout::report(connected).await;

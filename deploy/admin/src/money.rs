@@ -31,7 +31,7 @@ use queue::api::Queue;
 use ticket::claims::Owner;
 use ticket::control::{self, EventRecord, FORMAT, InstantRecord};
 use ticket::id::PacketId;
-use ticket::journal::{JournalEntry, held_chunks, publish_chunk};
+use ticket::journal::{JournalEntry, publish_chunk, stored_chunks};
 use ticket::manifest::Manifest;
 use ticket::money::{Fen, yuan};
 use world::Clock;
@@ -217,8 +217,8 @@ impl Money {
     pub(crate) async fn collect_journals(&self, connected: &Connected) -> Result<()> {
         let disk = &*self.build.disk;
         let dir = &self.build.path;
-        let held = held_chunks(disk, dir).context(ErrorKind::Other, "listing the journals")?;
-        let mut chunks = Chunks::list(connected, &*self.sources.kv, self.manifest().build, held).await?;
+        let stored = stored_chunks(disk, dir).context(ErrorKind::Other, "listing the journals")?;
+        let mut chunks = Chunks::list(connected, &*self.sources.kv, self.manifest().build, stored).await?;
         let expected = chunks.remaining();
         while let Some((name, bytes)) = chunks.fetch().await {
             self.sources.progress.tell(Stage::Collecting, expected - chunks.remaining(), Some(expected));

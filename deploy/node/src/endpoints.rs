@@ -191,7 +191,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["resources"] => json(resources::report(kv).await?),
         ["resources", which @ ("held" | "verified")] => {
             let record = resources::report(kv).await?.record;
-            local(|| Ok(admin.resources.held(&record, *which == "verified")))
+            local(|| Ok(admin.resources.stored(&record, *which == "verified")))
         }
         ["snapshot"] => Ok(saver::save(admin).await?.into_response()),
         _ => Err(unknown(words)),
@@ -215,7 +215,7 @@ async fn read_build(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             bytes(|| admin.store.ticket_file(parse(build)?, FileNo(parse(no)?)))
         }
         ["builds", build, "keys"] => json(keys::show(kv, parse(build)?).await?),
-        ["builds", build, "journals"] => local(|| admin.journals.held(parse(build)?)),
+        ["builds", build, "journals"] => local(|| admin.journals.stored(parse(build)?)),
         ["builds", build, "journals", chunk] => bytes(|| admin.journals.read(parse(build)?, parse(chunk)?)),
         ["builds", build, "deletion"] => json(admin.janitor.clearance(parse(build)?, admin.report().serving)),
         ["builds", build, "balances"] => json(balances::read(kv, parse(build)?).await?),

@@ -13,7 +13,7 @@ use ticket::control::{
 };
 use ticket::digest::Digest;
 use ticket::id::BuildId;
-use ticket::journal::held_chunks;
+use ticket::journal::stored_chunks;
 use ticket::sign::SigningKey;
 
 use super::balances::Balances;
@@ -102,7 +102,7 @@ pub async fn write(
 }
 
 fn add_journals(sources: &Sources, table: &mut TableWriter) -> io::Result<()> {
-    let chunks = held_chunks(&*sources.disk, &sources.build_dir)?;
+    let chunks = stored_chunks(&*sources.disk, &sources.build_dir)?;
     let by_text: BTreeMap<String, _> = chunks.into_iter().map(|name| (name.to_string(), name)).collect();
     for (text, name) in by_text {
         let chunk = sources.disk.read(&name.path_in(&sources.build_dir))?;

@@ -32,7 +32,7 @@ use kvsvr::api::{Kv, KvError};
 use ticket::claims::{Owner, SlotClaims};
 use ticket::control::{EventRecord, IssuerRecord, claim_pages, decode, issuers_prefix, key_list_key};
 use ticket::id::{BuildId, FileNo, SlotNo};
-use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
+use ticket::journal::{ChunkName, JournalEntry, open_chunk, stored_chunks};
 use ticket::keys::{KeyList, ProofMaster, endorsement};
 use ticket::manifest::Manifest;
 use ticket::money::Tally;
@@ -124,7 +124,7 @@ pub(super) struct Journals<'a> {
 impl<'a> Journals<'a> {
     pub async fn open(sources: &'a Sources, manifest: &'a Manifest) -> Result<Journals<'a>, ReconcileError> {
         let keys = trusted_issuers(sources, manifest.build).await?;
-        let held = held_chunks(&*sources.disk, &sources.build_dir);
+        let held = stored_chunks(&*sources.disk, &sources.build_dir);
         let chunks = held.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot list the journals in the build directory");
             BTreeSet::new()

@@ -15,7 +15,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use ticket::claims::Owner;
 use ticket::id::{BuildId, FileNo, PacketId, UserId};
-use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
+use ticket::journal::{ChunkName, JournalEntry, open_chunk, stored_chunks};
 use ticket::limits::{FILE_HEADER_LEN, RECORD_LEN};
 use ticket::manifest::FileEntry;
 use ticket::record::Record;
@@ -53,7 +53,7 @@ pub struct Search {
 }
 
 /// The journals of one build on one disk.
-pub struct HeldJournals<'a> {
+pub struct StoredJournals<'a> {
     pub disk: &'a dyn Disk,
     pub build_dir: &'a Path,
     pub build: BuildId,
@@ -63,12 +63,12 @@ pub struct HeldJournals<'a> {
     pub issuers: &'a BTreeMap<Owner, VerifyingKey>,
 }
 
-impl HeldJournals<'_> {
+impl StoredJournals<'_> {
     /// Reads every chunk, one at a time, and returns the wins of `user`.
     pub fn search(&self, user: UserId) -> io::Result<Search> {
         let mut wins = Vec::new();
         let mut extents: BTreeMap<Owner, Extent> = BTreeMap::new();
-        for name in held_chunks(self.disk, self.build_dir)? {
+        for name in stored_chunks(self.disk, self.build_dir)? {
             let Owner { node, boot_epoch } = name.issuer;
             let extent =
                 extents.entry(name.issuer).or_insert(Extent { node, boot_epoch, searched: 0, length: 0 });
@@ -154,7 +154,7 @@ mod tests {
     async fn search(scene: &Scene) -> Search {
         let issuers = issuers(&scene.kv, scene.test.build).await.expect("no faults here");
         let files: Vec<FileEntry> = scene.test.manifest.files.iter().map(|file| file.entry.clone()).collect();
-        let held = HeldJournals {
+        let held = StoredJournals {
             disk: &RealDisk,
             build_dir: scene.test.dir.path(),
             build: scene.test.build,

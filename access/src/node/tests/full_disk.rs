@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use ticket::control::{IssuerRecord, issuer_key};
-use ticket::journal::{held_chunks, open_chunk};
+use ticket::journal::{open_chunk, stored_chunks};
 use world::disk::{Draft, Opened, RealDisk};
 
 use super::*;
@@ -55,7 +55,7 @@ impl Disk for FillingDisk {
 async fn journalled(scene: &Deployment) -> usize {
     let dir = build_dir(scene.dir("a1"), BUILD);
     let mut entries = 0;
-    for name in held_chunks(&RealDisk, &dir).expect("listed") {
+    for name in stored_chunks(&RealDisk, &dir).expect("listed") {
         let issuer = records::get::<IssuerRecord>(&scene.kv, &issuer_key(BUILD, name.issuer)).await;
         let key = issuer.expect("get").expect("registered").record.key;
         let bytes = RealDisk.read(&name.path_in(&dir)).expect("read");

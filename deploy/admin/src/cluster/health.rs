@@ -44,13 +44,13 @@ pub fn judge_answers(cluster: &Cluster, answers: &[(NodeId, Result<NodeReport>)]
 }
 
 fn judge_zone(layout: &Layout, reports: &[&NodeReport], zone: ZoneId) -> Judgement {
-    let mut held = BTreeSet::new();
+    let mut stored = BTreeSet::new();
     let mut played = BTreeSet::new();
     let mut nodes_down = Vec::new();
     for (node, roles) in layout.roles.iter().filter(|(node, _)| node.zone() == zone) {
         let report = reports.iter().find(|report| report.node == *node);
         // A node that waits for files or keys serves no user, but it votes.
-        held.extend(report.map(|report| voting_groups(report, reports)).unwrap_or_default());
+        stored.extend(report.map(|report| voting_groups(report, reports)).unwrap_or_default());
         if report.is_some_and(|report| report.serving) {
             played.extend(roles.iter().copied());
         } else {
@@ -61,8 +61,8 @@ fn judge_zone(layout: &Layout, reports: &[&NodeReport], zone: ZoneId) -> Judgeme
         return Judgement { health: ZoneHealth::Lost, cannot: Duty::ALL.into(), nodes_down };
     }
     let can = |duty: Duty| match duty {
-        Duty::Vote => held.contains(&SYSTEM_GROUP),
-        Duty::Hold => layout.groups.iter().all(|group| *group == SYSTEM_GROUP || held.contains(group)),
+        Duty::Vote => stored.contains(&SYSTEM_GROUP),
+        Duty::Hold => layout.groups.iter().all(|group| *group == SYSTEM_GROUP || stored.contains(group)),
         Duty::Issue => played.contains(&NodeRole::Access),
         Duty::Open => played.contains(&NodeRole::Opener),
     };

@@ -152,17 +152,17 @@ mod tests {
     use crate::cluster::failover::tests::{entry, node, roster};
     use crate::cluster::nodes::tests::described;
 
-    /// `held`: the verified files of a1, b1 and c1; `None` for a node that is away.
-    fn check(held: [Option<&[u32]>; 3], expected: Result<&[&str], &str>) {
+    /// `stored`: the verified files of a1, b1 and c1; `None` for a node that is away.
+    fn check(stored: [Option<&[u32]>; 3], expected: Result<&[&str], &str>) {
         let roster = roster(vec![entry(0, 0, ["a1", "b1", "c1"]), entry(1, 0, ["a1", "b1", "c1"])]);
         let copies: Vec<NodeCopies> = ["a1", "b1", "c1"]
             .iter()
-            .zip(held)
-            .map(|(name, held)| {
+            .zip(stored)
+            .map(|(name, stored)| {
                 let away = || OpError::new(ErrorKind::Unavailable, format!("{name} cannot be reached"));
                 // A file that the roster does not name counts for nothing.
                 let verified = |files: &[u32]| files.iter().copied().chain([7]).map(FileNo).collect();
-                NodeCopies::new(&described(name, name), &roster, held.map(verified).ok_or_else(away))
+                NodeCopies::new(&described(name, name), &roster, stored.map(verified).ok_or_else(away))
             })
             .collect();
         match (judge(&copies, &roster), expected) {

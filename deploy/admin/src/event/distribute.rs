@@ -260,9 +260,9 @@ impl BuildDir {
         let dir = self.path.display();
         let id = title_of(event);
         ErrorKind::Refused.unless(ours == theirs, || {
-            let held = format!("{dir} holds build {ours} of event {}", self.title());
+            let stored = format!("{dir} holds build {ours} of event {}", self.title());
             format!(
-                "the active event {id} runs build {theirs}, but {held}: pass the directory of the active \
+                "the active event {id} runs build {theirs}, but {stored}: pass the directory of the active \
                  build"
             )
         })?;

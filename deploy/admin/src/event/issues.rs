@@ -64,13 +64,13 @@ pub struct Chunks<'a> {
 }
 
 impl<'a> Chunks<'a> {
-    /// Asks all nodes which chunks they have beyond those `held`. Nodes that do not answer are skipped.
+    /// Asks all nodes which chunks they have beyond those `stored`. Nodes that do not answer are skipped.
     /// `Unavailable` if none answers.
     pub async fn list(
         connected: &'a Connected,
         kv: &dyn Kv,
         build: BuildId,
-        held: BTreeSet<ChunkName>,
+        stored: BTreeSet<ChunkName>,
     ) -> Result<Chunks<'a>> {
         let keys = issuers(kv, build).await?;
         let nodes = &connected.cluster.nodes;
@@ -83,7 +83,7 @@ impl<'a> Chunks<'a> {
         for (node, (_, listed)) in nodes.iter().zip(lists) {
             match listed {
                 Ok(listed) => {
-                    listed.difference(&held).for_each(|name| holders.entry(*name).or_default().push(node))
+                    listed.difference(&stored).for_each(|name| holders.entry(*name).or_default().push(node))
                 }
                 Err(failure) => {
                     tracing::warn!("journals that only {} holds are left out, because {failure}", node.id)

@@ -175,8 +175,8 @@ impl<'a> Procedure<'a> {
         }
         *push_at = Instant::now() + PUSH_EVERY;
         let Ok(build) = self.in_force().await else { return };
-        let held = copies::ask(self.connected, &build.roster).await;
-        for lacking in held.iter().filter(|node| node.verified < node.expected) {
+        let stored = copies::ask(self.connected, &build.roster).await;
+        for lacking in stored.iter().filter(|node| node.verified < node.expected) {
             let Ok(node) = self.connected.cluster.node(lacking.node) else { continue };
             if self.connected.reach(node).await.is_ok() {
                 if let Err(error) = build.push(self.connected).await {

@@ -244,15 +244,15 @@ pub fn check(lines: &[String]) -> Result<Vec<JournalEntry>> {
 
 /// Appends the cluster's entries to an export and checks the whole. `Unverified` if either was altered or
 /// cut.
-pub fn join(exported: Vec<String>, (head, held): (JournalHead, Vec<String>)) -> Result<Vec<String>> {
+pub fn join(exported: Vec<String>, (head, stored): (JournalHead, Vec<String>)) -> Result<Vec<String>> {
     let first = check(&exported)?.first().map_or(0, |entry| entry.number);
-    let entries = check(&held)?;
+    let entries = check(&stored)?;
     let oldest = entries.first().map_or(head.next, |entry| entry.number);
     ErrorKind::Unverified.unless(oldest <= head.next.saturating_sub(ENTRIES_KEPT), || {
         format!("journal entries before {oldest} were removed from the cluster")
     })?;
     let mut joined = exported;
-    for (entry, line) in entries.into_iter().zip(&held) {
+    for (entry, line) in entries.into_iter().zip(&stored) {
         let place = entry.number.checked_sub(first).and_then(|place| usize::try_from(place).ok());
         match place.and_then(|place| joined.get(place)) {
             Some(exported) if exported != line => {
@@ -267,7 +267,7 @@ pub fn join(exported: Vec<String>, (head, held): (JournalHead, Vec<String>)) -> 
     let next = check(&joined)?.last().map_or(0, |last| last.number.saturating_add(1));
     let digest = joined.last().map_or(JournalHead::default().digest, |last| Digest::of(last.as_bytes()));
     // What the cluster lost may stand in the export.
-    let is_whole = held.last() == joined.last() && (next, digest) == (head.next, head.digest);
+    let is_whole = stored.last() == joined.last() && (next, digest) == (head.next, head.digest);
     ErrorKind::Unverified.unless(is_whole, || {
         format!(
             "the newest journal entries in the cluster, before number {}, were removed or altered",
@@ -323,18 +323,18 @@ mod tests {
     fn an_entry_that_is_altered_or_removed_is_found() {
         let count = ENTRIES_KEPT + 3;
         let (head, lines) = journal((0..count).map(ended).collect());
-        let check = |exported: &[String], held: &[String], expected: Option<&[String]>| {
-            let joined = join(exported.to_vec(), (head.clone(), held.to_vec()));
+        let check = |exported: &[String], stored: &[String], expected: Option<&[String]>| {
+            let joined = join(exported.to_vec(), (head.clone(), stored.to_vec()));
             assert!(
                 joined.as_ref().is_err_and(|failure| failure.kind == ErrorKind::Unverified)
                     == expected.is_none()
             );
             assert_eq!(joined.ok().as_deref(), expected);
         };
-        let held = &lines[3..];
-        check(&[], held, Some(held));
-        check(&lines[..9], held, Some(&lines));
-        check(&lines[..2], held, None);
+        let stored = &lines[3..];
+        check(&[], stored, Some(stored));
+        check(&lines[..9], stored, Some(&lines));
+        check(&lines[..2], stored, None);
         check(&lines, &lines[4..], None);
         check(&lines, &lines[3..9], None);
         check(&lines[1..], &[], None);
@@ -345,8 +345,8 @@ mod tests {
         };
         check(&[], &altered(100)[3..], None);
         check(&[], &altered(lines.len() - 1)[3..], None);
-        check(&altered(1), held, None);
-        check(&altered(lines.len() - 1), held, None);
+        check(&altered(1), stored, None);
+        check(&altered(lines.len() - 1), stored, None);
         // Written anew as a whole, it is another one than was exported.
         let rewritten = journal((1..=count).map(ended).collect());
         join(lines[..9].to_vec(), (rewritten.0, rewritten.1[3..].to_vec())).expect_err("another journal");

@@ -175,7 +175,7 @@ async fn roll_out(connected: &Connected, step: RolloutStep, dry_run: bool, forma
         let request = ResourcesRequest { revision: seen.revision, step: ResourceStep::Rollout(step) };
         change(connected, &request).await?.record
     };
-    let (_, lacks) = held(connected, &record, false).await;
+    let (_, lacks) = stored(connected, &record, false).await;
     lacks.iter().for_each(|line| eprintln!("hongbao: {line}"));
     let get = if dry_run { "would get" } else { "get" };
     let without = record.percent_of(0);
@@ -219,7 +219,7 @@ fn warn(published: &Published, dry_run: bool) {
 
 /// Returns the complete versions of each node, and a line for each version that a node lacks. If `reads` is
 /// true, the nodes verify all of their files first.
-async fn held(
+async fn stored(
     connected: &Connected,
     record: &ResourceRecord,
     reads: bool,
@@ -239,11 +239,11 @@ async fn held(
 async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
-    let (nodes, lacks) = held(&connected, &record, reads).await;
+    let (nodes, lacks) = stored(&connected, &record, reads).await;
     let timezone = format.timezone(&connected).await;
     print(format, &json!({ "record": record, "nodes": nodes }), |_| {
         let rows = record.versions.iter().map(|(version, rollout)| {
-            let holders = nodes.iter().filter(|(_, held)| held.contains(version));
+            let holders = nodes.iter().filter(|(_, stored)| stored.contains(version));
             let holders: Vec<String> = holders.map(|(node, _)| node.to_string()).collect();
             let since = match rollout.since_ms.0 {
                 0 => String::new(),

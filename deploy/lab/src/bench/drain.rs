@@ -31,7 +31,7 @@ use world::ZoneId;
 use world::text::grouped;
 
 use super::kv::{answer_of, etcd_clients};
-use super::load::{Measured, Tally};
+use super::load::{Measured, Operations};
 use super::rehearsal::{AnyCluster, QUIET, leader, voters};
 use super::times::{Times, milliseconds};
 
@@ -124,7 +124,7 @@ async fn drain_under_load(
 ) -> Result<Measured> {
     let began = Instant::now();
     let stop = AtomicBool::new(false);
-    let tally = Mutex::new(Tally::default());
+    let tally = Mutex::new(Operations::default());
     let assigned = (0..writers).zip(clients.iter().cycle());
     let writing = join_all(assigned.map(|(writer, client)| write(client.clone(), writer, &stop, &tally)));
     let draining = async {
@@ -144,7 +144,7 @@ async fn drain_under_load(
     Ok(measured)
 }
 
-async fn write(mut client: KvClient<Channel>, writer: u32, stop: &AtomicBool, tally: &Mutex<Tally>) {
+async fn write(mut client: KvClient<Channel>, writer: u32, stop: &AtomicBool, tally: &Mutex<Operations>) {
     let key = Bytes::from(format!("bench/drain/{writer:05}"));
     while !stop.load(Ordering::SeqCst) {
         let request = PutRequest { key: key.clone(), value: VALUE, ..PutRequest::default() };

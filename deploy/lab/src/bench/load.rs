@@ -162,20 +162,20 @@ pub(crate) fn run_id() -> Result<u64> {
 }
 
 /// Operations so far.
-pub(super) struct Tally {
+pub(super) struct Operations {
     latency_us: Histogram<u64>,
     errors: u64,
     first_error: Option<String>,
 }
 
-impl Default for Tally {
-    fn default() -> Tally {
+impl Default for Operations {
+    fn default() -> Operations {
         let latency_us = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3).expect("valid bounds");
-        Tally { latency_us, errors: 0, first_error: None }
+        Operations { latency_us, errors: 0, first_error: None }
     }
 }
 
-impl Tally {
+impl Operations {
     /// Counts an operation, by the time that it took or by its error.
     pub(super) fn note(&mut self, outcome: Result<Duration, impl ToString>) {
         match outcome {
@@ -190,7 +190,7 @@ impl Tally {
     }
 
     pub(super) fn measured(self, what: &str, clients: u32, time: Duration) -> Measured {
-        let Tally { latency_us, errors, first_error } = self;
+        let Operations { latency_us, errors, first_error } = self;
         let seconds = time.as_secs_f64();
         Measured {
             what: what.to_owned(),
@@ -241,7 +241,7 @@ where
         calls.spawn(async move { answer.await.map(|()| arrival.elapsed()) });
         arrival += random_gap(&mut chance, mean_gap);
     }
-    let mut tally = Tally::default();
+    let mut tally = Operations::default();
     for outcome in calls.join_all().await {
         tally.note(outcome);
     }
@@ -266,7 +266,7 @@ where
     F: Future<Output = Result<(), String>> + Send,
 {
     // One for all: a histogram for each of a thousand workers takes 150 MB, and their first second to touch them.
-    let tally = Arc::new(Mutex::new(Tally::default()));
+    let tally = Arc::new(Mutex::new(Operations::default()));
     let time = Duration::from_secs(args.seconds);
     let end = Instant::now() + time;
     let mut tasks = JoinSet::new();

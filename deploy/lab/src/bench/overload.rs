@@ -37,7 +37,7 @@ use world::rng::mix;
 use world::text::grouped;
 
 use super::device::{Device, dial};
-use super::load::{Measured, Tally};
+use super::load::{Measured, Operations};
 use super::stage::{SLOT, Setting, Stage, on_stage};
 use crate::dev::process::resident_bytes;
 
@@ -167,7 +167,7 @@ struct Crowd {
     /// Mean time from one shake of a user to the next.
     pause_us: AtomicU64,
     /// Shakes and opens.
-    tallies: Mutex<[Tally; 2]>,
+    tallies: Mutex<[Operations; 2]>,
 }
 
 impl Crowd {

@@ -20,7 +20,7 @@ use world::clock::SystemClock;
 
 use super::event_cluster::EventCluster;
 use super::fill;
-use super::load::{Measured, Tally, run_id};
+use super::load::{Measured, Operations, run_id};
 use super::users::{Users, open, win};
 use crate::dev::layout::DevDir;
 
@@ -50,7 +50,7 @@ async fn run_in(dir: &Path, args: &WinArgs, format: Format) -> Result<()> {
     let users = Arc::new(Users::of_dev(dir, args.named).await?);
     let net = cluster.net()?;
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-    let tally = Arc::new(Mutex::new(Tally::default()));
+    let tally = Arc::new(Mutex::new(Operations::default()));
     let first = run_id()?;
     let began = Instant::now();
     let mut workers = JoinSet::new();

@@ -39,7 +39,7 @@ pub use self::rates::Rates;
 use self::rates::Sample;
 use self::reading::Reading;
 pub use self::reading::{Figure, Freshness};
-use self::slots::Tally;
+use self::slots::SlotCounts;
 pub use self::slots::{Situation, SlotState, SlotView};
 pub use self::zones::{Lead, LinkState, LinkView, NodeState, ZoneState, ZoneView, hindrance, leads};
 
@@ -100,7 +100,7 @@ pub struct Observed {
     pub queue: Reading<Stats>,
     pub journal: Reading<Vec<Act>>,
     pub payouts: Reading<PayoutsReport>,
-    tally: Option<Tally>,
+    tally: Option<SlotCounts>,
     history: VecDeque<Sample>,
 }
 
@@ -251,7 +251,7 @@ impl Observed {
 
         let Some(event) = self.records.last().and_then(|records| records.event.as_ref()) else { return };
         self.tally.take_if(|tally| tally.build() != event.build);
-        let tally = self.tally.get_or_insert_with(|| Tally::new(event.build));
+        let tally = self.tally.get_or_insert_with(|| SlotCounts::new(event.build));
         let reports = self.nodes.values().filter_map(|watched| watched.report.fresh(now.uptime));
         tally.count(reports, now.uptime);
         tally.trace(event, at_ms);

@@ -389,11 +389,16 @@ pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now:
 }
 
 async fn vouch(kv: &dyn Kv, build: BuildId) -> Result<Option<Deed>> {
-    let held = records::get::<Restored>(kv, &restored_key(build)).await?.filter(|it| it.record.holds_event());
+    let stopped =
+        records::get::<Restored>(kv, &restored_key(build)).await?.filter(|it| it.record.holds_event());
     let edition = records::edition_of(kv, build).await?;
     let sentence =
         format!("go on after a restore, on the asker's word that plan {edition} was last in force");
-    Ok(held.map(|held| Deed { sentence, figures: None, end: DeedEnd::Write { version: held.revision } }))
+    Ok(stopped.map(|stopped| Deed {
+        sentence,
+        figures: None,
+        end: DeedEnd::Write { version: stopped.revision },
+    }))
 }
 
 fn purge(Letters { digest, stake }: Letters) -> Deed {

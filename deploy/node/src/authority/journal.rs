@@ -187,8 +187,8 @@ pub(crate) mod tests {
             kv.range(format!("{HEAD_KEY}/").as_bytes()).await.expect("read").pairs.len() as u64,
             STORED_MAX
         );
-        let held = join(Vec::new(), read(&kv).await).expect("sound");
-        assert_eq!(held.len() as u64, ENTRIES_KEPT);
+        let stored = join(Vec::new(), read(&kv).await).expect("sound");
+        assert_eq!(stored.len() as u64, ENTRIES_KEPT);
     }
 
     #[tokio::test]

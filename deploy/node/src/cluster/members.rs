@@ -46,14 +46,14 @@ pub fn report(host: &Host, cluster: &Cluster) -> MembersReport {
 
 fn members_of(group: &GroupStatus, leader: MemberId, cluster: &Cluster) -> GroupMembers {
     let members = group.members.iter().map(|member| {
-        let held = if member.member == leader { Some(group.last_index) } else { member.matched };
+        let stored = if member.member == leader { Some(group.last_index) } else { member.matched };
         MemberReport {
             node: member.member.node,
             disk: member.member.disk.to_string(),
             votes: member.votes,
             address: cluster.node(member.member.node).map_or(&member.address, |node| &node.raft).clone(),
             alive: member.alive,
-            lag: held.map(|held| group.last_index.saturating_sub(held)),
+            lag: stored.map(|stored| group.last_index.saturating_sub(stored)),
         }
     });
     GroupMembers {

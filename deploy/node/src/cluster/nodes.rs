@@ -109,8 +109,8 @@ async fn check_files(admin: &AdminContext, mut cluster: Cluster, leaving: NodeId
     let roster = admin.roster(event.edition())?;
     let now = admin.clock.now();
     let is_to_come = |slot| event.slots.iter().any(|window| window.slot == slot && now < window.end_ms);
-    let held = access::seat::files_of(&roster, leaving, issues);
-    let needed: Vec<_> = held.filter(|file| is_to_come(file.slot)).map(|file| file.no).collect();
+    let stored = access::seat::files_of(&roster, leaving, issues);
+    let needed: Vec<_> = stored.filter(|file| is_to_come(file.slot)).map(|file| file.no).collect();
     if needed.is_empty() {
         return Ok(Vec::new());
     }

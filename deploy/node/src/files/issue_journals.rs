@@ -23,11 +23,11 @@ use bytes::Bytes;
 use http::Method;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
-use payment::trace::wins::{HeldJournals, Search};
+use payment::trace::wins::{Search, StoredJournals};
 use ticket::claims::Owner;
 use ticket::control::{IssuerRecord, issuer_key};
 use ticket::id::{BuildId, UserId};
-use ticket::journal::{ChunkName, held_chunks, open_chunk, publish_chunk};
+use ticket::journal::{ChunkName, open_chunk, publish_chunk, stored_chunks};
 use ticket::sign::VerifyingKey;
 use world::blocking::off_the_scheduler;
 use world::disk::Disk;
@@ -69,8 +69,9 @@ impl JournalStore {
     }
 
     /// Returns the chunks of a build on this disk, including damaged ones.
-    pub fn held(&self, build: BuildId) -> Result<BTreeSet<ChunkName>> {
-        held_chunks(&*self.disk, &self.store.tickets_dir(build)).context(ErrorKind::Other, "listing journals")
+    pub fn stored(&self, build: BuildId) -> Result<BTreeSet<ChunkName>> {
+        stored_chunks(&*self.disk, &self.store.tickets_dir(build))
+            .context(ErrorKind::Other, "listing journals")
     }
 
     pub fn read(&self, build: BuildId, name: ChunkName) -> Result<Bytes> {
@@ -92,9 +93,9 @@ impl JournalStore {
             // Without the roster the wins are found all the same, but not the ids of their packets.
             let files = self.store.roster(edition).map(|roster| roster.files).unwrap_or_default();
             let build_dir = self.store.tickets_dir(build);
-            let held =
-                HeldJournals { disk: &*self.disk, build_dir: &build_dir, build, files: &files, issuers };
-            held.search(user).context(ErrorKind::Other, "listing journals")
+            let stored =
+                StoredJournals { disk: &*self.disk, build_dir: &build_dir, build, files: &files, issuers };
+            stored.search(user).context(ErrorKind::Other, "listing journals")
         })
     }
 
@@ -180,7 +181,7 @@ impl JournalStore {
         there: &mut Option<BTreeSet<ChunkName>>,
     ) -> Result<()> {
         let path = format!("/v1/builds/{build}/journals");
-        let mut own = off_the_scheduler(|| self.held(build))?;
+        let mut own = off_the_scheduler(|| self.stored(build))?;
         own.retain(|name| name.issuer.node == self.node);
         if there.is_none() && !own.is_empty() {
             *there = Some(admin_call(client, Method::GET, &path, Bytes::new(), SHIPPED_WITHIN).await?);
@@ -309,7 +310,7 @@ mod tests {
         assert_eq!(take(1, 1, &key), Ok(()));
         assert_eq!([1, 0].map(|count| take(2, count, &key)), [Err(ErrorKind::Refused); 2]);
         assert_eq!(take(10, 1, &key), Err(ErrorKind::Refused), "another start has no more room");
-        assert_eq!(journals.held(BUILD).expect("listed"), BTreeSet::from([name(0), name(1)]));
+        assert_eq!(journals.stored(BUILD).expect("listed"), BTreeSet::from([name(0), name(1)]));
 
         let take = &take;
         let key = &key;

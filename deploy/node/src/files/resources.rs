@@ -117,7 +117,7 @@ impl ResourceStore {
 
     /// Returns the versions of `record` that are complete on this disk. If `reads`, it verifies every file
     /// and deletes damaged ones, so that they are pushed again.
-    pub fn held(&self, record: &ResourceRecord, reads: bool) -> BTreeSet<u32> {
+    pub fn stored(&self, record: &ResourceRecord, reads: bool) -> BTreeSet<u32> {
         let is_whole = |(version, rollout): &(&u32, &Rollout)| {
             let path = manifest_path(&self.data_dir, **version);
             let is_same = self.disk.read(&path).is_ok_and(|bytes| Digest::of(&bytes) == rollout.manifest);
@@ -271,14 +271,14 @@ mod tests {
         assert_eq!(push(&store, &mut record, 2, &["a", "c"]), 0, "the same again");
         let other = store.take(&signed(2, &["d"]), record.clone()).expect_err("other content");
         assert_eq!(other.kind, ErrorKind::Conflict);
-        assert_eq!(store.held(&record, true), BTreeSet::from([1, 2]));
+        assert_eq!(store.stored(&record, true), BTreeSet::from([1, 2]));
         for version in 3..=5 {
             push(&store, &mut record, version, &["a"]);
         }
         push(&store, &mut record.clone(), 6, &["a"]);
         let objects = RealDisk.list(&dir.path().join(OBJECTS)).expect("listed");
         assert_eq!(objects.len(), 2, "b went with version 1: {objects:?}");
-        assert_eq!(store.held(&record, false), BTreeSet::from([2, 3, 4, 5]), "6 never entered the record");
+        assert_eq!(store.stored(&record, false), BTreeSet::from([2, 3, 4, 5]), "6 never entered the record");
         for (version, name) in [(6, "d"), (7, "a")] {
             push(&store, &mut record.clone(), version, &[name]);
         }
@@ -293,9 +293,9 @@ mod tests {
         assert!(store.receive(Digest::of(b"a")).is_err_and(|early| early.kind == ErrorKind::Refused));
         push(&store, &mut record, 1, &["a", "b"]);
         std::fs::write(object_path(dir.path(), &Digest::of(b"b")), "rot").expect("written");
-        assert_eq!(store.held(&record, true), BTreeSet::new());
+        assert_eq!(store.stored(&record, true), BTreeSet::new());
         assert_eq!(push(&store, &mut record, 1, &["a", "b"]), 1);
-        assert_eq!(store.held(&record, true), BTreeSet::from([1]));
+        assert_eq!(store.stored(&record, true), BTreeSet::from([1]));
         let forged = SignedManifest { signature: signed(2, &["a"]).signature, ..signed(3, &["a"]) };
         assert_eq!(store.take(&forged, record.clone()).expect_err("forged").kind, ErrorKind::Unverified);
         let keyless = ResourceStore::new(Arc::new(RealDisk), dir.path().to_owned(), None);

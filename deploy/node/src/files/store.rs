@@ -111,7 +111,7 @@ impl TicketStore {
         for folder in [self.secrets_dir(build), self.tickets_dir(build)] {
             if self.disk.exists(&folder) {
                 off_the_scheduler(|| self.disk.remove_dir_all(&folder))?;
-                self.verified.lock().retain(|held, _| held.build != build);
+                self.verified.lock().retain(|stored, _| stored.build != build);
                 self.pushed.lock().take_if(|roster| roster.build == build);
             }
         }
@@ -257,7 +257,7 @@ impl TicketStore {
         let roster = Arc::new(self.roster(edition)?);
         *self.pushed.lock() = Some(Arc::clone(&roster));
         let verified = self.verified_files(&roster);
-        Ok(self.held(&roster).map(|file| file.no).filter(|no| !verified.contains(no)).collect())
+        Ok(self.stored(&roster).map(|file| file.no).filter(|no| !verified.contains(no)).collect())
     }
 
     /// Checks that this node has the same kinds of secrets for an amendment as for the other editions. `Denied`
@@ -266,9 +266,9 @@ impl TicketStore {
         if edition.amendment.is_none() {
             return Ok(());
         }
-        let held = self.disk.list(&self.secrets_dir(edition.build)).unwrap_or_default();
+        let stored = self.disk.list(&self.secrets_dir(edition.build)).unwrap_or_default();
         let lacks = |(kind, name): (&str, &str)| {
-            held.iter().any(|file| file.starts_with(kind)) && !held.contains(&edition.file_name(name))
+            stored.iter().any(|file| file.starts_with(kind)) && !stored.contains(&edition.file_name(name))
         };
         let kinds = [("manifest", "manifest.json"), ("slots", "slots.keys")];
         if kinds.into_iter().any(lacks) { Err(self.lacks_secrets(edition)) } else { Ok(()) }
@@ -290,7 +290,7 @@ impl TicketStore {
         error.because(Reason::NotPushed { build, amendment }).advising(Command::DeployPush.of(build))
     }
 
-    fn held<'r>(&self, roster: &'r Roster) -> impl Iterator<Item = &'r FileEntry> {
+    fn stored<'r>(&self, roster: &'r Roster) -> impl Iterator<Item = &'r FileEntry> {
         files_of(roster, self.node, self.issues)
     }
 
@@ -330,11 +330,11 @@ impl TicketStore {
             let is_covered = |file: &&FileEntry| {
                 file.holders.contains(&self.node) || self.disk.exists(&file.path_in(&dir))
             };
-            let unread: Vec<FileEntry> = self.held(roster).filter(is_covered).cloned().collect();
+            let unread: Vec<FileEntry> = self.stored(roster).filter(is_covered).cloned().collect();
             return Verified { files: unread.iter().map(|file| (file.no, file.digest)).collect(), unread };
         }
         let mut known = Verified::default();
-        for file in self.held(roster) {
+        for file in self.stored(roster) {
             let sharing = others.values().find(|other| other.files.get(&file.no) == Some(&file.digest));
             if sharing.is_some() || self.is_sound(roster.build, file) {
                 known.files.insert(file.no, file.digest);
@@ -386,7 +386,7 @@ impl TicketStore {
 
     /// Leaves a mark for the next run of this node. Without it that run reads all files before it answers.
     fn mark_if_complete(&self, roster: &Roster, known: &Verified) {
-        if known.files.len() < self.held(roster).count() || !known.unread.is_empty() {
+        if known.files.len() < self.stored(roster).count() || !known.unread.is_empty() {
             return;
         }
         let marked = self.mark(roster.edition());
@@ -435,7 +435,7 @@ impl TicketStore {
     fn entry<'r>(&self, roster: &'r Roster, no: FileNo) -> Result<&'r FileEntry> {
         let entry = roster.file(no);
         let entry = entry.context(ErrorKind::NotFound, format_args!("the roster has no file {no}"))?;
-        ErrorKind::Invalid.unless(self.held(roster).any(|file| file.no == no), || {
+        ErrorKind::Invalid.unless(self.stored(roster).any(|file| file.no == no), || {
             format!("file {no} does not belong on {}: see `holders` in the roster", self.node)
         })?;
         Ok(entry)

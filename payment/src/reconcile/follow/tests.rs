@@ -9,7 +9,7 @@ use kvsvr::api::Kv;
 use kvsvr::testing::Injector;
 use ticket::control::{EventState, FORMAT, IssuerRecord, encode, issuer_key};
 use ticket::id::UserId;
-use ticket::journal::{JournalEntry, held_chunks, publish_chunk, seal_chunk};
+use ticket::journal::{JournalEntry, publish_chunk, seal_chunk, stored_chunks};
 use ticket::keys::KeyList;
 use ticket::opening::Opening;
 use ticket::sign::SigningKey;
@@ -46,7 +46,7 @@ impl<'a> Run<'a> {
 
     /// Tells the follower of new chunks, and runs rounds until it is idle.
     async fn catch_up(&mut self) -> Result<Progress, FollowError> {
-        let held = held_chunks(&RealDisk, self.scene.test.dir.path()).expect("listed");
+        let held = stored_chunks(&RealDisk, self.scene.test.dir.path()).expect("listed");
         self.follower.add_chunks(held.difference(&self.told).copied());
         self.told = held;
         while self.follower.round().await? != Pace::Idle {}
@@ -238,7 +238,7 @@ async fn the_newest_winners_do_not_wait_for_the_old_journals() {
         scene.journal(("a1", number), &[win]).await;
     }
     let mut run = Run::new(&scene);
-    run.follower.add_chunks(held_chunks(&RealDisk, scene.test.dir.path()).expect("listed"));
+    run.follower.add_chunks(stored_chunks(&RealDisk, scene.test.dir.path()).expect("listed"));
     assert_eq!(run.follower.round().await.expect("no finding"), Pace::Behind);
     assert_released(&scene, &WINS[2..], "after one round").await;
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kvsvr::api::Kv;
 use ticket::id::{FileNo, SlotNo};
-use ticket::journal::{ChunkName, held_chunks, read_chunk};
+use ticket::journal::{ChunkName, read_chunk, stored_chunks};
 use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
 use ticket::user::Login;
@@ -206,7 +206,7 @@ impl<'a> Evidence<'a> {
         let sources = self.sources;
         let build = self.records.manifest().build;
         let keys = trusted_issuers(sources, build).await?;
-        let names = held_chunks(&*sources.disk, &sources.build_dir);
+        let names = stored_chunks(&*sources.disk, &sources.build_dir);
         let names = names.map_err(|error| RecoverError::Damaged(format!("listing the journals: {error}")))?;
         for (done, name) in (1..).zip(&names) {
             let key = keys.get(&name.issuer);

@@ -23,7 +23,7 @@ const ZONES_MIN: usize = 2;
 struct ChunkInventory {
     build: BuildId,
     leaving: NodeId,
-    held: BTreeMap<NodeId, BTreeSet<ChunkName>>,
+    stored: BTreeMap<NodeId, BTreeSet<ChunkName>>,
     clients: BTreeMap<NodeId, HttpClient>,
 }
 
@@ -64,20 +64,20 @@ impl ChunkInventory {
         leaving: NodeId,
     ) -> Result<ChunkInventory> {
         let path = format!("/v1/builds/{build}/journals");
-        let mut held = BTreeMap::new();
+        let mut stored = BTreeMap::new();
         for (id, answer) in connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, CALL_WITHIN).await {
             match answer {
-                Ok(chunks) => drop(held.insert(id, chunks)),
+                Ok(chunks) => drop(stored.insert(id, chunks)),
                 Err(failure) if id == leaving => return Err(failure.of(id)),
                 Err(_) => {}
             }
         }
         let clients = nodes.iter().map(|node| (node.id, connected.client(node))).collect();
-        Ok(ChunkInventory { build, leaving, held, clients })
+        Ok(ChunkInventory { build, leaving, stored, clients })
     }
 
     fn holders(&self, name: ChunkName) -> impl Iterator<Item = NodeId> {
-        self.held.iter().filter(move |(_, chunks)| chunks.contains(&name)).map(|(node, _)| *node)
+        self.stored.iter().filter(move |(_, chunks)| chunks.contains(&name)).map(|(node, _)| *node)
     }
 
     /// Returns the zones in which a node that stays holds the chunk.
@@ -87,8 +87,8 @@ impl ChunkInventory {
 
     /// Returns the chunks that need another copy. A node that does not answer may have held any of them.
     fn short(&self) -> BTreeSet<ChunkName> {
-        let all = || self.held.values().flatten().copied().collect();
-        let mut chunks = self.held.get(&self.leaving).cloned().unwrap_or_else(all);
+        let all = || self.stored.values().flatten().copied().collect();
+        let mut chunks = self.stored.get(&self.leaving).cloned().unwrap_or_else(all);
         chunks.retain(|name| self.zones(*name).len() < ZONES_MIN);
         chunks
     }
@@ -96,7 +96,7 @@ impl ChunkInventory {
     /// Copies a chunk to further zones, until enough of them have it.
     async fn spread(&mut self, name: ChunkName) -> Result<()> {
         let sources: Vec<NodeId> = self.holders(name).collect();
-        let targets: Vec<NodeId> = self.held.keys().copied().filter(|node| *node != self.leaving).collect();
+        let targets: Vec<NodeId> = self.stored.keys().copied().filter(|node| *node != self.leaving).collect();
         let mut zones = self.zones(name);
         let mut reasons = BTreeSet::new();
         for target in targets {
@@ -137,9 +137,9 @@ mod tests {
     use super::*;
 
     /// Returns the numbers of the chunks that need a copy when a2 leaves.
-    fn short(held: &[(&str, &[u32])]) -> Vec<u32> {
+    fn short(stored: &[(&str, &[u32])]) -> Vec<u32> {
         let chunk = |number: &u32| format!("b1-1-{number}.hbj").parse().expect("a name");
-        let held = held.iter().map(|(node, numbers)| {
+        let stored = stored.iter().map(|(node, numbers)| {
             let node = node.parse().expect("a node");
             (node, numbers.iter().map(chunk).collect())
         });
@@ -147,7 +147,7 @@ mod tests {
         let inventory = ChunkInventory {
             build: BuildId([1; 16]),
             leaving,
-            held: held.collect(),
+            stored: stored.collect(),
             clients: BTreeMap::new(),
         };
         inventory.short().iter().map(|name| name.number).collect()
@@ -155,8 +155,9 @@ mod tests {
 
     #[test]
     fn a_chunk_needs_a_copy_unless_nodes_that_stay_have_it_in_two_zones() {
-        let held: [(&str, &[u32]); 4] = [("a2", &[0, 1, 2]), ("b1", &[0, 1, 3]), ("b2", &[1]), ("c1", &[0])];
-        assert_eq!(short(&held), [1, 2]);
-        assert_eq!(short(&held[1..]), [1, 3], "a2 does not answer");
+        let stored: [(&str, &[u32]); 4] =
+            [("a2", &[0, 1, 2]), ("b1", &[0, 1, 3]), ("b2", &[1]), ("c1", &[0])];
+        assert_eq!(short(&stored), [1, 2]);
+        assert_eq!(short(&stored[1..]), [1, 3], "a2 does not answer");
     }
 }

@@ -72,11 +72,11 @@ impl Spread<'_> {
 
     /// Returns each node's share of these groups. The remainder goes to the nodes that have least to do.
     fn shares(&self, groups: &[GroupId]) -> BTreeMap<NodeId, usize> {
-        let held =
+        let stored =
             |node: NodeId| groups.iter().filter(|group| self.wanted_holder(**group) == Some(node)).count();
         let mut nodes: Vec<NodeId> = self.given.keys().copied().collect();
         nodes.sort_by_cached_key(|node| {
-            (self.given[node], self.cluster.is_voter(*node), Reverse(held(*node)), *node)
+            (self.given[node], self.cluster.is_voter(*node), Reverse(stored(*node)), *node)
         });
         let each = groups.len() / nodes.len();
         let remainder = groups.len() % nodes.len();

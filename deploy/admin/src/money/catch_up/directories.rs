@@ -7,7 +7,7 @@ use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
 use payment::reconcile::recover::RecoverError;
-use ticket::journal::{held_chunks, publish_chunk};
+use ticket::journal::{publish_chunk, stored_chunks};
 
 use crate::config::Cluster;
 use crate::error::{Context, ErrorKind, OpError, Result};
@@ -78,8 +78,8 @@ pub(super) fn gather(build: &BuildDir, others: &[BuildDir]) -> Result<()> {
 }
 
 fn copy_journals(from: &BuildDir, to: &BuildDir) -> io::Result<()> {
-    let held = held_chunks(&*to.disk, &to.path)?;
-    for name in held_chunks(&*from.disk, &from.path)?.difference(&held) {
+    let stored = stored_chunks(&*to.disk, &to.path)?;
+    for name in stored_chunks(&*from.disk, &from.path)?.difference(&stored) {
         let bytes = from.disk.read(&name.path_in(&from.path))?;
         publish_chunk(&*to.disk, &to.path, *name, &bytes)?;
     }

@@ -21,7 +21,7 @@ use kvsvr::api::Kv;
 use parking_lot::Mutex;
 use payment::reconcile::journals::issuers;
 use ticket::claims::Owner;
-use ticket::journal::{ChunkName, held_chunks, open_chunk, publish_chunk};
+use ticket::journal::{ChunkName, open_chunk, publish_chunk, stored_chunks};
 use ticket::sign::VerifyingKey;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::{Instant, sleep, timeout};
@@ -54,7 +54,7 @@ pub(super) struct Collector<'a> {
 #[derive(Default)]
 struct State {
     issuers: BTreeMap<Owner, VerifyingKey>,
-    held: BTreeSet<ChunkName>,
+    stored: BTreeSet<ChunkName>,
     writing: BTreeSet<ChunkName>,
     /// Chunks that are held and not yet handed out.
     new: Vec<ChunkName>,
@@ -68,12 +68,12 @@ type Cursors = BTreeMap<Owner, Option<u32>>;
 impl<'a> Collector<'a> {
     /// Creates a collector that first hands out the chunks in the build directory.
     pub fn open(connected: &Connected, kv: &'a dyn Kv, build: &'a BuildDir) -> Result<Collector<'a>> {
-        let held =
-            held_chunks(&*build.disk, &build.path).context(ErrorKind::Other, "listing the journals")?;
-        let mut new: Vec<ChunkName> = held.iter().copied().collect();
+        let stored =
+            stored_chunks(&*build.disk, &build.path).context(ErrorKind::Other, "listing the journals")?;
+        let mut new: Vec<ChunkName> = stored.iter().copied().collect();
         // Roughly the order in which they were written.
         new.sort_by_key(|name| (name.issuer.boot_epoch, name.number));
-        let state = State { new, held, ..State::default() };
+        let state = State { new, stored, ..State::default() };
         let connected = Arc::new(connected.with_nodes(connected.cluster.nodes.clone()));
         Ok(Collector { connected: Mutex::new(connected), kv, build, state: Mutex::new(state) })
     }
@@ -97,9 +97,9 @@ impl<'a> Collector<'a> {
 
     /// Fetches every chunk that some node lists and the build directory lacks.
     pub async fn fetch_listed(&self) -> Result<()> {
-        let held = self.state.lock().held.clone();
+        let stored = self.state.lock().stored.clone();
         let connected = self.connected();
-        let mut chunks = Chunks::list(&connected, self.kv, self.build.manifest.build, held).await?;
+        let mut chunks = Chunks::list(&connected, self.kv, self.build.manifest.build, stored).await?;
         while let Some((name, bytes)) = chunks.fetch().await {
             self.store(name, bytes).await?;
         }
@@ -201,7 +201,7 @@ impl<'a> Collector<'a> {
         let build = self.build.manifest.build;
         loop {
             let name = ChunkName { issuer, number: *next };
-            if !self.state.lock().held.contains(&name) {
+            if !self.state.lock().stored.contains(&name) {
                 let path = format!("/v1/builds/{build}/journals/{name}");
                 match admin_bytes(client, Method::GET, &path, Bytes::new(), REPORT_WITHIN).await {
                     Ok(bytes) if open_chunk(build, name, &bytes, key).is_ok() => {
@@ -230,12 +230,12 @@ impl<'a> Collector<'a> {
         while !self.state.lock().writing.insert(name) {
             sleep(WRITTEN_WITHIN).await;
         }
-        if !self.state.lock().held.contains(&name) {
+        if !self.state.lock().stored.contains(&name) {
             let path = name.path_in(&self.build.path);
             let published = publish(self.build, name, bytes).await;
             published.context(ErrorKind::Other, format_args!("writing {}", path.display()))?;
             let mut state = self.state.lock();
-            state.held.insert(name);
+            state.stored.insert(name);
             state.new.push(name);
         }
         self.state.lock().writing.remove(&name);

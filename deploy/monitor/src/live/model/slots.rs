@@ -65,7 +65,7 @@ pub struct Situation {
     slots_over: usize,
 }
 
-pub(super) struct Tally {
+pub(super) struct SlotCounts {
     situation: Situation,
     has_begun: bool,
     slots: BTreeMap<SlotNo, SlotTally>,
@@ -100,10 +100,10 @@ impl SlotTally {
     }
 }
 
-impl Tally {
-    pub fn new(build: BuildId) -> Tally {
+impl SlotCounts {
+    pub fn new(build: BuildId) -> SlotCounts {
         let situation = Situation { build, answering: BTreeSet::new(), slots_over: 0 };
-        Tally { situation, has_begun: false, slots: BTreeMap::new(), corrected_at: None }
+        SlotCounts { situation, has_begun: false, slots: BTreeMap::new(), corrected_at: None }
     }
 
     pub fn build(&self) -> BuildId {
