@@ -275,7 +275,7 @@ impl Kv for Client {
         let request = ChangesRequest { prefixes: prefixes.to_vec(), after, wait };
         let group = if wait { ANY_MEMBER } else { SYSTEM_GROUP };
         match self.call(group, Effect::Read, request, rpc!(control_changes)).await {
-            // A voter of release 0.1.0 lacks the call.
+            // A voter of version 0.1.0 lacks the call.
             Err(KvError::Denied(_)) => Ok(None),
             response => translate::changes(response?).map_err(KvError::Unavailable),
         }

@@ -112,7 +112,7 @@ impl Partition {
         self.epoch().is_some() && !self.look(|machine, _| machine.tally().stores_batches)
     }
 
-    /// Makes the partition store batches, for ever. Members of release 0.2.0 and earlier cannot follow it any more.
+    /// Makes the partition store batches, for ever. Members of version 0.2.0 and earlier cannot follow it any more.
     pub async fn begin_batches(&self) -> Result<(), PartitionError> {
         self.propose(Change::BeginBatches(BeginBatches {})).await.map(drop)
     }

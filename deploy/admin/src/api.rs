@@ -131,7 +131,7 @@ pub struct NodeReport {
     pub payer: Option<PayerStatus>,
     /// Absent if the node speaks no TLS.
     pub tls: Option<TlsReport>,
-    /// Absent from nodes of release 0.1.0.
+    /// Absent from nodes of version 0.1.0.
     pub program: Option<crate::api::program::Program>,
     /// Absent from nodes that are older than the console.
     pub activity: Option<crate::api::activity::Activity>,

@@ -21,7 +21,7 @@ pub mod older;
 pub mod security;
 pub mod text;
 
-// The paths of release 0.2.0.
+// The paths of version 0.2.0.
 #[doc(hidden)]
 pub use self::{
     api::{activity, history, program},

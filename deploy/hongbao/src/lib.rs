@@ -9,7 +9,7 @@ extern crate shell;
 
 pub mod cli;
 
-// The paths of release 0.2.0.
+// The paths of version 0.2.0.
 #[doc(hidden)]
 pub use shell::{exit, instant, pipes};
 

@@ -224,7 +224,7 @@ pub(crate) async fn take(
             Next::Continue => Ok(Update::Keep(Permit::of(id, &record))),
             Next::Begin => {
                 let permit = Permit::of(id, &record);
-                // A node of release 0.2.0 drops the agenda when it records an approval.
+                // A node of version 0.2.0 drops the agenda when it records an approval.
                 let agenda = record.agenda.or_else(|| request_context.agenda.clone());
                 let in_use =
                     Approval { state: ApprovalState::InUse, version: deed.end.version(), agenda, ..record };

@@ -1,7 +1,7 @@
 //! Carries an enqueue to one member: directly within this process, and otherwise on one stream for each node.
 //!
 //! Invariant: an attempt falls back to the unary call only if the member has rejected the stream itself, and so
-//! has read nothing from it. Nodes up to release 0.2.0 do that.
+//! has read nothing from it. Nodes up to version 0.2.0 do that.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -59,7 +59,7 @@ fn a_lost_directory_is_rebuilt_from_the_originals_backup_and_the_nodes() {
     recover(&third).expect(4);
     amend(&cluster, &third, "fourth", &format!("{ORDER}{THIRD}"));
 
-    // Release 0.2.0 pushed no backups.
+    // Version 0.2.0 pushed no backups.
     tests::run(Command::new("find").args([cluster.dir(), "-name", "backup-*.bin", "-delete"])).expect(0);
     let partial = safe.path().join("partial");
     let ran = recover(&partial).expect(0);
@@ -113,7 +113,7 @@ fn later_slots_wait_for_the_directory_that_was_last_in_force() {
     new.types("deploy push --build BUILD", &original).expect(0);
     new.types("resume --build BUILD --yes", &original).expect(7);
     new.types("money catch-up --build BUILD --yes --newest", &original).says(7, &["was in force"]);
-    // Release 0.2.0 logged no switches.
+    // Version 0.2.0 logged no switches.
     fs::remove_file(moved.join("switches.json")).expect("deleted");
     new.types("deploy close --build BUILD --yes", &original).expect(0);
     new.types("money catch-up --build BUILD --yes --newest", &moved).expect(0);

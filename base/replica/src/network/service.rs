@@ -107,7 +107,7 @@ impl Peer for PeerService {
     }
 
     async fn elect(&self, request: Request<pb::ElectRequest>) -> Answer<pb::ElectReply> {
-        // Release 0.1.0 asks for this after a failed transfer. Where a leader is alive, it changes nothing.
+        // Version 0.1.0 asks for this after a failed transfer. Where a leader is alive, it changes nothing.
         let (from, request) = self.accept(request)?;
         self.registry.group_of(from, request.group)?.elect(true).await?;
         Ok(Response::new(pb::ElectReply {}))

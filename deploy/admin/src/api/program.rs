@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The version that release 0.2.0 reports. Release 0.1.0 reports no program at all.
+/// The version that version 0.2.0 reports. Version 0.1.0 reports no program at all.
 const VERSION_REPORTED_BY_0_2_0: &str = "0.1.0";
-/// Formats that release 0.2.0 writes, and reports with a lower number or not at all.
+/// Formats that version 0.2.0 writes, and reports with a lower number or not at all.
 const FORMATS_UNREPORTED_BY_0_2_0: &[(&str, u32)] = &[
     ("archive", 1),
     ("checkpoint", 1),
@@ -39,7 +39,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Returns what a node really runs if it reports this. Only release 0.2.0 describes itself wrongly.
+    /// Returns what a node really runs if it reports this. Only version 0.2.0 describes itself wrongly.
     pub fn corrected(&self) -> Program {
         let mut program = self.clone();
         if self.version == VERSION_REPORTED_BY_0_2_0 {

@@ -92,7 +92,7 @@ pub struct ZoneReport {
     #[serde(default)]
     pub drained: bool,
     pub nodes: Vec<NodeId>,
-    /// Absent from nodes of release 0.2.0 and earlier.
+    /// Absent from nodes of version 0.2.0 and earlier.
     #[serde(flatten)]
     pub judgement: Option<Judgement>,
 }

@@ -160,7 +160,7 @@ async fn check_no_leak(kv: &dyn Kv, summary: &Summary, event: &str) -> Result<()
 /// while no other event exists, because one may begin before midnight.
 async fn check_none_paid_today(money: &Money, connected: &Connected) -> Result<()> {
     let report = payout::report(connected).await?;
-    // The treasurer's file may be outdated, but a node of release 0.2.0 names no limit.
+    // The treasurer's file may be outdated, but a node of version 0.2.0 names no limit.
     let in_file = connected.cluster.payout.as_ref().and_then(|payout| payout.limits().user_daily);
     let Some(limit) = report.user_daily_limit.or(in_file) else { return Ok(()) };
     let manifest = money.manifest();

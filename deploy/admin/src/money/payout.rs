@@ -105,12 +105,12 @@ pub struct PayoutRequest {
 pub struct PayoutsReport {
     /// The back end in the `cluster.toml` of the node that answers.
     pub backend: Option<Backend>,
-    /// The most that this back end pays one user on one day. A node of release 0.2.0 sends none.
+    /// The most that this back end pays one user on one day. A node of version 0.2.0 sends none.
     #[serde(default, rename = "user_daily_limit_fen")]
     pub user_daily_limit: Option<Fen>,
     /// The builds whose payouts have begun, the newest first.
     pub builds: Vec<BuildPayouts>,
-    /// The names of the builds' events. A node of release 0.2.0 sends none.
+    /// The names of the builds' events. A node of version 0.2.0 sends none.
     #[serde(default)]
     pub names: BTreeMap<BuildId, String>,
     /// Absent until a payer has had work.
@@ -184,7 +184,7 @@ pub fn unreleased_note(event: &str, fen: Fen) -> Option<String> {
     (!fen.is_zero()).then(|| format!("{fen} yuan of event {event} are opened but not released; {fix}"))
 }
 
-/// Replaces the answer of a node of release 0.1.0, which has no such endpoint, by the names of those nodes.
+/// Replaces the answer of a node of version 0.1.0, which has no such endpoint, by the names of those nodes.
 async fn explained<T>(connected: &Connected, answer: Result<T>) -> Result<T> {
     if answer.as_ref().is_err_and(|error| error.kind == ErrorKind::NotFound) {
         let reports = connected.reports(&connected.cluster.nodes).await;

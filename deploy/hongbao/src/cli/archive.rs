@@ -149,7 +149,7 @@ pub(super) fn totals(Totals { funded, credited, refunded, paid, lapsed, packets 
 
 async fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
     let summary = archive.summary();
-    // An event that release 0.1.0 replaced has left no record, and is shown in UTC.
+    // An event that version 0.1.0 replaced has left no record, and is shown in UTC.
     let record = access::records::event(archive).await?;
     let (name, timezone) = record.map(|found| (found.record.name, found.record.timezone)).unwrap_or_default();
     let archived = format.time(summary.archived_ms, &timezone);

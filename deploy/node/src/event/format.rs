@@ -1,6 +1,6 @@
 //! Chooses the format of an event's record. Format 2 adds the event's name and the amendments' reasons.
 //!
-//! Invariant: format 2 is written only once every node reads it. A voter of release 0.2.0 would reject the
+//! Invariant: format 2 is written only once every node reads it. A voter of version 0.2.0 would reject the
 //! record, and diverge from the others.
 
 use admin::error::Result;

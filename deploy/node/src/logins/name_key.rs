@@ -1,6 +1,6 @@
 //! Writes the initial records about users: the session keys, and the key that derives numbers from names.
 //!
-//! A node of release 0.1.0 cannot read an opening with a name: as a settler it would drop the money, and as a
+//! A node of version 0.1.0 cannot read an opening with a name: as a settler it would drop the money, and as a
 //! voter it would diverge. So an upgraded cluster gets its name key only when every node reports that it
 //! reads names. A new cluster gets it at once. The records that allow newer features are written the same
 //! way (`peers/upgraded.rs`).

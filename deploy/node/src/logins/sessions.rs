@@ -63,7 +63,7 @@ pub async fn unread_allowances(kv: &dyn Kv, default_allowance: Option<u32>) -> R
     )))
 }
 
-/// Names what a request would add to the record that release 0.2.0 cannot read.
+/// Names what a request would add to the record that version 0.2.0 cannot read.
 pub fn newer_feature(request: &SessionsRequest) -> Option<&'static str> {
     match request {
         SessionsRequest::AddIssuer { issuer, .. } if issuer.allowance_claim.is_some() => Some("allowances"),

@@ -181,7 +181,7 @@ fn is_allowed_while_behind(step: &PayoutStep, mandate: Option<&Mandate>) -> bool
     }
 }
 
-/// Returns true if release 0.2.0 could not read the mandate after a step.
+/// Returns true if version 0.2.0 could not read the mandate after a step.
 fn needs_upgrade(step: &PayoutStep) -> bool {
     match step {
         PayoutStep::Release { terms, .. } => terms.terms.rider.is_some(),

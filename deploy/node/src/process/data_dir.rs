@@ -9,7 +9,7 @@ use world::disk::Disk;
 
 /// A file that exists while a migration puts new files in the place of the old ones.
 pub const READY: &str = "migrating/ready";
-/// A file that only programs older than release 0.1.0 wrote.
+/// A file that only programs older than version 0.1.0 wrote.
 pub const OLD_MARK: &str = "access/incarnation.json";
 
 /// Refuses a data directory that is old or half converted.

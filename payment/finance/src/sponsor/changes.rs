@@ -20,7 +20,7 @@ pub struct UsersLoss {
     pub id: AmendmentId,
     pub made_ms: UnixMs,
     pub changes: Vec<String>,
-    /// Empty if the treasurer gave none, or a node of release 0.2.0 has dropped it.
+    /// Empty if the treasurer gave none, or a node of version 0.2.0 has dropped it.
     pub reason: String,
 }
 

@@ -145,7 +145,7 @@ impl Recovery<'_> {
         self.fetch("manifest", NodeRole::Control, &[], check).await
     }
 
-    /// Returns the side files that the nodes keep. Release 0.2.0 sent them none.
+    /// Returns the side files that the nodes keep. Version 0.2.0 sent them none.
     async fn fetch_side_files(&mut self) -> Result<BTreeMap<String, Vec<u8>>> {
         let backup = self.backup;
         let edition = self.event.edition();

@@ -122,7 +122,7 @@ impl Directories {
     fn add(&mut self, build: BuildDir) -> Result<Vec<PathBuf>> {
         let log = SwitchLog::read(&build)?;
         let named = log.directories.iter().map(PathBuf::from).collect();
-        // Release 0.2.0 logged nothing, so it may have deployed this amendment.
+        // Version 0.2.0 logged nothing, so it may have deployed this amendment.
         self.log.asked.extend(Switch::to(&build).filter(|_| !is_logged(&build)));
         self.log.merge(log);
         self.log.directories.insert(absolute(&build.path));

@@ -168,7 +168,7 @@ impl BuildDir {
         let is_original = edition.amendment.is_none();
         let path = format!("/v1/builds/{edition}/node-keys");
         let missing: BTreeSet<KeyFile> = match connected.call(node, Method::GET, &path, Bytes::new()).await {
-            // Release 0.2.0 gets a build's first keys only from a bundle.
+            // Version 0.2.0 gets a build's first keys only from a bundle.
             Err(error) if error.kind == ErrorKind::NotFound => BTreeSet::new(),
             answer => answer?,
         };

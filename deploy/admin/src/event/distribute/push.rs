@@ -163,7 +163,7 @@ impl Push<'_> {
         };
         let path = format!("/v1/builds/{}/backup", self.build.manifest.edition());
         match self.connected.call::<()>(node, Method::PUT, &path, backup).await {
-            // Release 0.2.0 has no such route, and may close the connection without reading the request.
+            // Version 0.2.0 has no such route, and may close the connection without reading the request.
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Unknown) => {
                 tracing::warn!("{} may keep no backup of this amendment: {error}", node.id);
                 Ok(())

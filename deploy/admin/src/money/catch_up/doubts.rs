@@ -69,7 +69,7 @@ impl Survey {
         is_spent || self.log.slots.contains(&slot)
     }
 
-    /// Returns true if a release or an export is known that the log lacks. Release 0.2.0 signed no rider and kept no log.
+    /// Returns true if a release or an export is known that the log lacks. Version 0.2.0 signed no rider and kept no log.
     fn has_gap(&self, terms: &Terms) -> bool {
         !self.log.unlogged.is_zero()
             || self.log.lacks_export

@@ -118,7 +118,7 @@ impl PayoutSession<'_> {
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
         if plan.has_orders() {
             let ExportOutlook { new, repeated, .. } = plan.outlook;
-            // Nodes of release 0.2.0 can only name the whole file.
+            // Nodes of version 0.2.0 can only name the whole file.
             let step = if repeated.count > 0 && self.is_upgraded().await? {
                 PayoutStep::ExportAgain { new, repeated }
             } else {

@@ -142,7 +142,7 @@ impl Money {
         let after_last = in_cluster.max(in_files).set_ms.plus(Duration::from_millis(1));
         let set_ms = self.sources.clock.now().max(after_last);
         match self.announce(connected, MoneyStep::Delay { set_ms, delay_ms }, reason).await {
-            // Release 0.2.0 does not know the step.
+            // Version 0.2.0 does not know the step.
             Err(error) if error.kind == ErrorKind::Invalid && delay <= DAY => {
                 tracing::warn!(
                     "a node runs an earlier version, so only this build directory remembers the delay"

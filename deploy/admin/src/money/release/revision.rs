@@ -96,7 +96,7 @@ impl Case<'_> {
         Ok(Terms { deadline_ms, rider: Some(rider), ..self.terms.clone() })
     }
 
-    /// Returns the rider for terms of release 0.2.0, which do not say when payouts began.
+    /// Returns the rider for terms of version 0.2.0, which do not say when payouts began.
     fn first_rider(&self) -> Rider {
         let begin = self.history.first_order.unwrap_or(self.now);
         Rider {

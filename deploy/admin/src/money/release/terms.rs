@@ -27,7 +27,7 @@ use crate::text::local_time;
 const FILE: &str = "payout.json";
 const SCRIPT: &str = "script.toml";
 pub const FORMAT: u32 = 2;
-/// The format without a rider or a final deadline, which release 0.2.0 reads.
+/// The format without a rider or a final deadline, which version 0.2.0 reads.
 const PLAIN_FORMAT: u32 = 1;
 /// Characters of an event's name that the terms keep. Providers show fewer.
 const TITLE_CHARS_MAX: usize = 128;

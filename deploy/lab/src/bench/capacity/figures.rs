@@ -212,7 +212,7 @@ mod tests {
         Measured { server_us_per_op: us, ..Measured::default() }
     }
 
-    /// Returns figures with the fields of release 0.2.0.
+    /// Returns figures with the fields of version 0.2.0.
     fn released(settled_us: Option<f64>) -> Figures {
         let [shakes, connections, opens] = [1.5, 2.0, 300.0].map(Some).map(taking);
         let settled = taking(None);
