@@ -44,7 +44,7 @@ use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Links;
 use crate::peers::upgraded::{Answers, CAMPAIGNS, EDITIONS, MOVES, PURSES};
 use crate::process::storage::Storage;
-use crate::tally::Tally;
+use crate::tally::ClaimCache;
 
 /// Reads the body of a command. `Invalid` if it is longer than its route allows.
 pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
@@ -82,7 +82,7 @@ pub struct AdminContext {
     pub(crate) started_at: UnixMs,
     pub kv: Arc<dyn Kv>,
     pub(crate) mirror: Arc<Mirror>,
-    pub(crate) tally: Arc<Tally>,
+    pub(crate) tally: Arc<ClaimCache>,
     /// All zero unless the node is a voter.
     pub(crate) system_reads: Arc<SystemReads>,
     pub store: Arc<TicketStore>,

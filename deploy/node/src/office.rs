@@ -1,6 +1,6 @@
 //! A control node's side of the office: its port, and what the pages may ask of the node.
 //!
-//! Invariant: the office changes the cluster only through [`Desk::call`], so the guard checks and journals its
+//! Invariant: the office changes the cluster only through [`NodeAccess::call`], so the guard checks and journals its
 //! actions as it does commands. It has a guard of its own, so that wrong tokens here lock nobody out of the admin
 //! port.
 //!

@@ -122,11 +122,11 @@ impl Loaded {
 }
 
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct ClaimCache {
     loaded: Mutex<Option<Loaded>>,
 }
 
-impl Tally {
+impl ClaimCache {
     /// Updates the claims of the roster's edition, and shows them to `visit`.
     pub(crate) async fn visit<R>(
         &self,
@@ -149,7 +149,7 @@ impl Tally {
 
 /// Keeps the tally of the active event close to the store, so that no command has much to read. Never returns.
 pub(crate) async fn keep_up(
-    tally: Arc<Tally>,
+    tally: Arc<ClaimCache>,
     (kv, store, access): (Arc<dyn Kv>, Arc<TicketStore>, Arc<AccessNode>),
 ) {
     let mut roster: Option<Roster> = None;
@@ -195,7 +195,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_first_update_reads_all_pages() {
         let kv = LocalKv::new(1);
-        let tally = Tally::default();
+        let tally = ClaimCache::default();
         let claim = async |from: u32| {
             let to = from + 1;
             let record = json!({ "format": 1, "node": "a1", "boot_epoch": 1, "zone_epoch": 0, "to": to, "held": 1, "at_ms": 0 });

@@ -24,7 +24,7 @@ use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use world::NodeId;
 
-use crate::tally::{SlotTally, Tally};
+use crate::tally::{ClaimCache, SlotTally};
 
 /// Processes that answer, by node, with what they have issued and withheld in each slot.
 pub(crate) type Answering = BTreeMap<NodeId, (u32, BTreeMap<SlotNo, SlotStatus>)>;
@@ -38,7 +38,7 @@ pub fn answering(reports: &BTreeMap<NodeId, Option<NodeReport>>) -> Answering {
 }
 
 pub(crate) async fn report(
-    (kv, tally): (&dyn Kv, &Tally),
+    (kv, tally): (&dyn Kv, &ClaimCache),
     roster: &Roster,
     answering: &Answering,
 ) -> Result<Vec<SlotFigures>> {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     /// A store, and one tally of it for all reports of a test.
-    struct Store(LocalKv, Tally);
+    struct Store(LocalKv, ClaimCache);
 
     impl Store {
         async fn put(&self, key: String, value: Vec<u8>) {
@@ -190,7 +190,7 @@ mod tests {
             let answering = answering.iter().map(process).collect();
             let slots = report((&self.0, &self.1), &roster(), &answering).await.expect("figures");
             let read_anew =
-                report((&self.0, &Tally::default()), &roster(), &answering).await.expect("figures");
+                report((&self.0, &ClaimCache::default()), &roster(), &answering).await.expect("figures");
             assert_eq!(slots, read_anew);
             assert_eq!(slots[0].planned, 200);
             let Figures { given, left, frozen, skipped, .. } =
@@ -201,7 +201,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_process_holds_is_left_frozen_or_skipped_but_never_given() {
-        let store = Store(LocalKv::new(1), Tally::default());
+        let store = Store(LocalKv::new(1), ClaimCache::default());
         store.boot("a1", 1).await;
         store.claim("a1", 1, (0, 0, 30), 30).await;
         store.claim("a1", 1, (0, 30, 50), 22).await;
@@ -226,7 +226,7 @@ mod tests {
 
     #[tokio::test]
     async fn withheld_packets_are_never_given_whatever_becomes_of_their_process() {
-        let store = Store(LocalKv::new(1), Tally::default());
+        let store = Store(LocalKv::new(1), ClaimCache::default());
         let figures = async |answering: &Answering| {
             let all = report((&store.0, &store.1), &roster(), answering).await.expect("figures")[0].all;
             [all.given, all.withheld, all.frozen]
@@ -246,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_silent_node_holds_is_frozen_also_if_it_was_added_after_the_build() {
-        let store = Store(LocalKv::new(1), Tally::default());
+        let store = Store(LocalKv::new(1), ClaimCache::default());
         store.boot("a2", 1).await;
         store.claim("a2", 1, (0, 0, 30), 10).await;
         assert_eq!(store.zone("a", &[]).await, [20, 70, 10, 0]);
@@ -255,7 +255,7 @@ mod tests {
     #[tokio::test]
     async fn a_missed_slot_runs_again_without_what_was_claimed() {
         let procedure = kvsvr::procedure::Procedure { tables: &[], ..access::ownership::OWNERSHIP };
-        let store = Store(LocalKv::with_system(procedure), Tally::default());
+        let store = Store(LocalKv::with_system(procedure), ClaimCache::default());
         store.claim("a1", 1, (0, 0, 50), 50).await;
         store.give_back((0, 0, 40)).await;
         let event = steer::tests::event(EventState::Open, None);
