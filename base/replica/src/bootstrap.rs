@@ -236,7 +236,7 @@ mod tests {
                 let disks: Vec<String> = members.keys().map(|id| shown(*id)).collect();
                 format!("bootstrap {}", disks.join(" "))
             }
-            Err(Obstacle { stuck, text }) => format!("{} {text}", if stuck { "stuck" } else { "wait" }),
+            Err(Obstacle { stuck, text, .. }) => format!("{} {text}", if stuck { "stuck" } else { "wait" }),
         };
         assert!(said.starts_with(expected), "{said}");
     }

@@ -18,7 +18,7 @@ use world::UnixMs;
 use crate::api::{EventOutcome, EventReport, EventRequest, Step};
 use crate::clients;
 use crate::connection::{Connected, operation_name};
-use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 
 /// Reads the active event, and the event time of the node that answered. `NotFound` when there is none.
 pub async fn active(connected: &Connected) -> Result<(EventRecord, UnixMs)> {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use http::Method;
-use tokio::time::Instant;
 use world::poll::Poll;
 use world::{GroupId, NodeId};
 

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use http::Method;
-use tokio::time::Instant;
 use world::poll::Poll;
 
 use crate::cluster::placement::{Assignment, PLACEMENT_PATH, Placement, PlacementRequest};

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
-use tokio::time::Instant;
 use world::NodeId;
 use world::poll::Poll;
 

@@ -7,7 +7,6 @@
 //! Invariant: no event is deleted whose purses owe money, or whose money has moved since its archive.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use access::records;
 use kvsvr::api::Kv;

@@ -48,7 +48,7 @@ pub enum Gap {
          If its key may be stolen, run `hongbao key revoke NODE` first.\n\
          Once the cause is known, add `--accept unjournalled` and your reason as --reason.",
         grouped(.0.count),
-        yuan(.0.fen)
+        yuan(.0.fen.get())
     )]
     Unjournalled(Tally),
 }

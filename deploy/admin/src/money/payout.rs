@@ -146,7 +146,7 @@ pub struct BuildPayouts {
 /// The names that the API has for the tally of held purses.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Tally")]
-struct StoredNames {
+struct HeldNames {
     #[serde(rename = "purses")]
     count: u64,
     fen: Fen,

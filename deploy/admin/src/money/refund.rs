@@ -11,7 +11,6 @@ use payment::reconcile::{Sources, forestalled};
 use payment::refund::{self, Outlook, RefundError, Statement};
 use ticket::control::{EventRecord, EventState};
 use ticket::money::Fen;
-use tokio::time::Instant;
 use world::UnixMs;
 use world::poll::Poll;
 

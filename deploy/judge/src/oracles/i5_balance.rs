@@ -2,7 +2,7 @@
 //! and between reconciles no fen appears, vanishes or goes back where it came from.
 //!
 //! ```text
-//!   Sponsor --fund--> Escrow --hold--> Held --credit--> Payable        the sum over all is 0
+//!   Sponsor --fund--> Escrow --hold--> Pending --credit--> Payable        the sum over all is 0
 //!                        '----------refund-----------> Refunded        only Sponsor is below 0
 //! ```
 //! Evidence: the accounts of each batch, read at many moments of a run, the reconciles, and the rows. Money
@@ -264,8 +264,8 @@ mod tests {
 
     /// Sponsor, escrow, held, payable, refunded.
     fn reading(balances: [i64; 5]) -> Reading {
-        use AccountKind::{Escrow, Held, Payable, Refunded, Sponsor};
-        let kinds = [Sponsor, Escrow, Held, Payable, Refunded];
+        use AccountKind::{Escrow, Pending, Payable, Refunded, Sponsor};
+        let kinds = [Sponsor, Escrow, Pending, Payable, Refunded];
         let accounts = Accounts::from([(BATCH, kinds.into_iter().zip(balances).collect())]);
         Reading { at: Moment { number: 1, at_ms: 0 }, at_once: true, accounts }
     }

@@ -13,7 +13,7 @@ use admin::cluster::nodes::{
 use admin::cluster::placement::PLACEMENT_KEY;
 use admin::config::Cluster;
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{OpError, Result};
 use admin::event::copies;
 use admin::security::journal;
 use ticket::control::EventState;

@@ -24,7 +24,7 @@ mod terms;
 use std::time::Duration;
 
 use admin::advice::Command;
-use admin::error::{Context, ErrorKind, OpError, Reason, Result};
+use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::money::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
 use admin::money::release::coverage;
 use admin::security::accepted::Accepted;

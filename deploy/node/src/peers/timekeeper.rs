@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Method;
 use parking_lot::Mutex;
-use world::event_time::EventClock;
+use world::event_time::{AGREE_WITHIN, EventClock};
 use world::net::Net;
 use world::{Clock, NodeId, UnixMs, ZoneId};
 

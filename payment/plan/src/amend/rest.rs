@@ -19,7 +19,7 @@ pub(super) fn rest(batch: &Batch, begun: &Stock) -> Result<Stock, String> {
              A row is the total for the whole event: raise it, or remove it to end the batch",
             batch.line,
             batch.label(),
-            begun.sum
+            crate::tally::describe(begun.sum)
         )
     };
     let packets = batch.count.checked_sub(begun.sum.count).ok_or_else(too_small)?;

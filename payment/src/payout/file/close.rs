@@ -54,7 +54,7 @@ pub struct CloseOutlook {
     /// Purses whose order was rejected although it is within the maximum.
     pub within_maximum: LeftOut,
     /// Purses that lack finance's signature, or that a payer has stopped.
-    pub stopped: Held,
+    pub stopped: LeftOut,
 }
 
 /// The fate of a payer's open order.

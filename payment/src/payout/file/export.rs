@@ -72,7 +72,7 @@ pub struct ExportOutlook {
     /// Purses that lack finance's signature, that a payer has stopped, or that can hold no more orders.
     pub stopped: LeftOut,
     /// Purses whose users are held. Their orders of earlier exports stay open, and are not repeated.
-    pub held: Held,
+    pub held: LeftOut,
 }
 
 /// One line of the file.

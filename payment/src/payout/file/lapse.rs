@@ -19,7 +19,7 @@ pub struct LapseOutlook {
     /// Purses with an open order.
     pub open: LeftOut,
     /// Purses that lack finance's signature, or that a payer has stopped.
-    pub stopped: Held,
+    pub stopped: LeftOut,
 }
 
 impl MandatedPurses<'_> {

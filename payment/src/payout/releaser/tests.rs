@@ -105,5 +105,5 @@ async fn a_user_beyond_the_limits_is_left_out_unless_treasurers_accept_that() {
     let prepared = fixture.prepare(&greedy).await;
     assert!(matches!(prepared.obstacles[..], [Obstacle::OverLimit { .. }]), "{:?}", prepared.obstacles);
     let accepted = fixture.releaser().ignoring_limits().prepare(&fixture.kv, &fixture.rows(&greedy)).await;
-    assert_eq!(accepted.expect("prepared").new.packets, 19);
+    assert_eq!(accepted.expect("prepared").new.count, 19);
 }

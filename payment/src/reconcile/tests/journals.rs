@@ -1,5 +1,7 @@
 //! Rows against the nodes' journals of issue and their claims.
 
+use ticket::money::Tally;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]

@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn evidence_that_turns_up_later_is_booked() {
-        assert_eq!(work(|case| case.log.missing.add(120)), [Work::ReplayLog]);
+        assert_eq!(work(|case| case.log.missing.add(ticket::money::Fen::new(120))), [Work::ReplayLog]);
         assert_eq!(work(|case| case.log.has_newer_orders = true), [Work::ReplayLog]);
         assert_eq!(work(|case| case.stated = Some(StatedPayments::new())), [Work::BookStatement]);
         assert_eq!(work(|case| case.log.has_stopped_purse = true), [Work::RepairPurse]);

@@ -88,33 +88,33 @@ fn an_event_ends_only_after_it_was_closed_and_the_time_to_open_is_over() {
     }
 }
 
-/// Plays steps one after the other; `want` is the share of slot `s` that is released then, in percent.
-fn check_released(steps: &[(u64, Step)], want: &[(u64, u64)]) {
+/// Plays steps one after the other; `want` is the share of slot `s` that is due then, in percent.
+fn check_due(steps: &[(u64, Step)], want: &[(u64, u64)]) {
     let mut event = event(EventState::Open, None);
     event.steering.rules.first.set("finish_percent", "100").expect("a rule");
     for (now, step) in steps {
-        let before = released(&event, &event.slots[0], UnixMs(*now));
+        let before = due_share(&event, &event.slots[0], UnixMs(*now));
         event = taken(&event, step.clone(), *now).expect("possible");
-        assert_eq!(released(&event, &event.slots[0], UnixMs(*now)), before, "a jump at {now}");
+        assert_eq!(due_share(&event, &event.slots[0], UnixMs(*now)), before, "a jump at {now}");
     }
-    let share = |now| released(&event, &event.slots[0], UnixMs(now)).ppb() * 100 / PPB;
+    let share = |now| due_share(&event, &event.slots[0], UnixMs(now)).ppb() * 100 / PPB;
     let found: Vec<(u64, u64)> = want.iter().map(|(now, _)| (*now, share(*now))).collect();
     assert_eq!(found, want, "{steps:?}");
 }
 
 #[test]
 fn a_change_applies_from_now_on_to_what_is_left() {
-    check_released(&[(150, set("pace_percent=50", None))], &[(160, 55), (200, 75)]);
-    check_released(&[(150, set("pace_percent=0", Some(25)))], &[(174, 50), (175, 50), (200, 100)]);
+    check_due(&[(150, set("pace_percent=50", None))], &[(160, 55), (200, 75)]);
+    check_due(&[(150, set("pace_percent=0", Some(25)))], &[(174, 50), (175, 50), (200, 100)]);
     let pause = |ttl_ms| Step::Pause { ttl_ms };
-    check_released(&[(150, pause(None)), (175, Step::Resume)], &[(175, 50), (180, 60), (200, 100)]);
-    check_released(&[(120, pause(Some(40)))], &[(159, 20), (160, 20), (180, 60), (200, 100)]);
-    check_released(&[(120, pause(Some(40))), (140, Step::Resume)], &[(170, 60), (200, 100)]);
+    check_due(&[(150, pause(None)), (175, Step::Resume)], &[(175, 50), (180, 60), (200, 100)]);
+    check_due(&[(120, pause(Some(40)))], &[(159, 20), (160, 20), (180, 60), (200, 100)]);
+    check_due(&[(120, pause(Some(40))), (140, Step::Resume)], &[(170, 60), (200, 100)]);
     let extend = Step::ExtendSlot { slot: "s".to_owned(), end_ms: UnixMs(250) };
-    check_released(&[(150, extend)], &[(200, 75), (250, 100)]);
+    check_due(&[(150, extend)], &[(200, 75), (250, 100)]);
     // It began while the event was paused.
-    check_released(&[(90, pause(None)), (150, Step::Resume)], &[(150, 0), (175, 50), (200, 100)]);
-    check_released(&[(150, set("quota_per_s=5", None))], &[(160, 60), (200, 100)]);
+    check_due(&[(90, pause(None)), (150, Step::Resume)], &[(150, 0), (175, 50), (200, 100)]);
+    check_due(&[(150, set("quota_per_s=5", None))], &[(160, 60), (200, 100)]);
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn packets_go_on_at_once_whatever_the_pace_was_and_never_more_than_all() {
         for (pace, now) in [(first, 120), (second, 160)] {
             event = taken(&event, set(&format!("pace_percent={pace}"), None), now).expect("possible");
         }
-        let share = |now| released(&event, &event.slots[0], UnixMs(now)).ppb();
+        let share = |now| due_share(&event, &event.slots[0], UnixMs(now)).ppb();
         assert!(share(160) < share(161) || share(160) == PPB, "{first}, then {second}");
         assert!(share(200) <= PPB, "{first}, then {second}");
         assert!(second < 100 || share(200) == PPB, "{first}, then {second}");
@@ -275,7 +275,7 @@ fn a_missed_slot_runs_again_unless_it_was_ended_for_good() {
     let moved = again(&missed).expect("moved");
     let s = moved.running(UnixMs(500)).expect("it runs again");
     assert_eq!((s.id.as_str(), s.end_ms, moved.tickets_end(s)), ("s", UnixMs(600), UnixMs(650)));
-    let share = [500, 545, 600].map(|now| released(&moved, s, UnixMs(now)).ppb());
+    let share = [500, 545, 600].map(|now| due_share(&moved, s, UnixMs(now)).ppb());
     assert_eq!(share, [PPB / 4, PPB / 8 * 5, PPB], "what is out stays out, and the rest leaves evenly");
 
     let skipped = taken(&missed, Step::SkipSlot { slot: "s".to_owned() }, 150).expect("possible");
