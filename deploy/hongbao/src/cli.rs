@@ -60,7 +60,6 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use lab::demo::DemoArgs;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
-use shell::exit;
 use shell::output::Format;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 use world::NodeId;

@@ -22,7 +22,6 @@ use shell::progress::{self, Meter};
 use ticket::id::BuildId;
 use ticket::money::yuan;
 use ticket::sign::VerifyingKey;
-use tokio::time::Instant;
 use world::NodeId;
 use world::disk::RealDisk;
 use world::poll::Poll;

@@ -132,7 +132,7 @@ async fn run_first(connected: &Connected, treasury: &Treasury) -> Result<()> {
     let account = catch_up(connected, treasury, &CatchUpOptions::default()).await;
     let account = account.map_err(|error| error.prefixed(format!("`{command}`")))?;
     let ids = account.user_ids(&*treasury.money().sources().kv).await?;
-    eprintln!("{}\n", show(&account, &ids, &build.manifest.timezone));
+    eprintln!("{}\n", show(&account, &ids, build));
     Ok(())
 }
 

@@ -264,7 +264,7 @@ mod tests {
 
     /// Sponsor, escrow, held, payable, refunded.
     fn reading(balances: [i64; 5]) -> Reading {
-        use AccountKind::{Escrow, Pending, Payable, Refunded, Sponsor};
+        use AccountKind::{Escrow, Payable, Pending, Refunded, Sponsor};
         let kinds = [Sponsor, Escrow, Pending, Payable, Refunded];
         let accounts = Accounts::from([(BATCH, kinds.into_iter().zip(balances).collect())]);
         Reading { at: Moment { number: 1, at_ms: 0 }, at_once: true, accounts }

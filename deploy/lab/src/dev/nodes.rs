@@ -3,7 +3,6 @@
 //! Not here: the cluster's list of nodes, which is changed as in any cluster (`cli/nodes.rs`).
 
 use std::path::Path;
-use std::time::Duration;
 
 use admin::config::Node;
 use admin::error::{ErrorKind, OpError, Result};

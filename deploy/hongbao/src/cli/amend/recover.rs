@@ -31,11 +31,7 @@ pub async fn run(args: RecoverArgs, format: Format) -> Result<()> {
     if args.dry_run {
         let edition = try_recover(&connected, &backup, &args.out).await?.edition();
         let shown = json!({ "out": out, "build": edition.build, "amendment": edition.amendment });
-        return dry_run::report(
-            format,
-            shown,
-            &names::show(&format!("would recover plan {edition} in {out}")),
-        );
+        return dry_run::report(format, shown, &format!("would recover plan {edition} in {out}"));
     }
     let Recovered { build, fetched_files, missing } = recover(&connected, &backup, &args.out).await?;
     let edition = build.manifest.edition();

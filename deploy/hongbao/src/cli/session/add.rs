@@ -15,7 +15,6 @@ use shell::output::Format;
 use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings, KeySet, KeySource, KeyUrl, list};
 use ticket::sessions::SessionKey;
 use ticket::sign::VerifyingKey;
-use tokio::time::Instant;
 use world::disk::RealDisk;
 use world::net::TcpNet;
 use world::poll::Poll;
