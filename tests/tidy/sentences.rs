@@ -25,7 +25,22 @@ const SEARCHES: &[&str] = &[
 const TRANSPARENT: &[&str] = &[".to_lowercase()", ".trim()", ".as_str()", ".as_deref()"];
 
 /// Files that may read sentences, as beginnings of paths, and why.
-const READERS: &[(&str, &str)] = &[("deploy/admin/src/older", "older nodes have no fields")];
+const READERS: &[(&str, &str)] = &[
+    ("deploy/admin/src/older", "older nodes have no fields"),
+    ("base/ticket/src/term.rs", "a stored format: signed manifests hold these words"),
+    ("access/src/edge/page.rs", "it reads JavaScript"),
+    ("deploy/hongbao/src/cli/status.rs", "it reads a command line"),
+    // Others write these texts, and offer no field.
+    ("base/world/src/net/oversized.rs", "tonic"),
+    ("deploy/admin/src/config.rs", "serde"),
+    ("payment/plan/src/script.rs", "toml"),
+    ("payment/providers/src/wechat/answers.rs", "WeChat Pay"),
+    ("sim/src/host/etcd/lease.rs", "etcd-client"),
+    // These look for a value that they know, and change only what a person reads.
+    ("deploy/admin/src/error.rs", "it names a node only once"),
+    ("deploy/admin/src/doctor/checks.rs", "the same"),
+    ("sim/src/host/operator/amender.rs", "it keeps a temporary path out of the trace"),
+];
 
 /// Returns the values of the constants of type `&str` in a text, by name.
 fn constants(text: &str) -> Vec<(&str, &str)> {

@@ -115,8 +115,7 @@ impl Running {
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);
         let mirror = Mirror::new(id, &FOLLOWED_RECORDS, settings.access.poll);
-        let payments =
-            Payments::new((Arc::clone(&kv), Arc::clone(&mirror)), queue, clock(), Arc::clone(&store));
+        let payments = Payments::new((kv.clone(), mirror.clone()), queue, clock(), store.clone());
         // Before the access role takes up the last tickets, which only one start may read.
         let ports = Ports::bind(&*environment.net, &node, &cluster).await?;
         let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);

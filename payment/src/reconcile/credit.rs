@@ -138,7 +138,7 @@ impl Run<'_> {
         check_intact(slice.first_fault())?;
         let keys = current_keys(self.kv, self.build).await?;
         // A row that is worth nothing is a finding of reconcile, and no money to move.
-        rows.retain(|row| Transfer::credit(row.packet, row.amount).is_ok());
+        rows.retain(|row| Transfer::reject(row.packet, row.amount).is_ok());
         let all = rows.len();
         rows.retain(|row| is_ripe(row, slice, &keys, self.report));
         self.credited.left += (all - rows.len()) as u64;

@@ -35,7 +35,7 @@ pub fn check(run: &Evidence) -> Verdict {
             .iter()
             .filter(|op| op.asked == Some(*node) && time_ms.contains(&op.invoked.at_ms));
         for open in ops.filter(|op| matches!(op.call, AccessCall::Open { .. })) {
-            let was_shed = matches!(&open.outcome, Outcome::Refused(why) if why == SHED);
+            let was_shed = matches!(&open.outcome, Outcome::Refused(code) if code == SHED);
             findings.must(!was_shed, open.returned, || format!("{node} rejected an open because of load"));
             opens += 1;
         }

@@ -110,7 +110,7 @@ pub fn check(run: &Evidence) -> Verdict {
     let mut served: BTreeMap<(u64, NodeId), &AccessOp> = BTreeMap::new();
     for op in run.visits.ops() {
         let (Some(node), Some(returned)) = (op.asked, op.returned) else { continue };
-        let was_shed = matches!(&op.outcome, Outcome::Refused(why) if why == SHED);
+        let was_shed = matches!(&op.outcome, Outcome::Refused(code) if code == SHED);
         let AccessCall::Shake { user, .. } = op.call else {
             findings.must(!was_shed, Some(returned), || format!("{node} rejected an open because of load"));
             continue;

@@ -2,6 +2,7 @@
 
 use ticket::amendment::{Changes, Deposit, PacketChange, Packets, Term, TermChange};
 use ticket::manifest::Manifest;
+use ticket::term::TermName;
 use world::text::Language;
 
 use crate::text::local_time;
@@ -20,7 +21,7 @@ pub fn term(change: &TermChange, timezone: &str) -> String {
         parts.join(", ").replace('\n', " / ")
     };
     let what = &change.what;
-    if what.starts_with("prizes of ") {
+    if matches!(TermName::parse(what), Some(TermName::Prizes { .. })) {
         let count =
             |term: &Option<Term>| term.as_ref().map_or_else(|| "0".to_owned(), |term| term.text.clone());
         return format!("number of {what}: {} -> {}", count(&change.before), count(&change.after));
