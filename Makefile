@@ -30,8 +30,8 @@ FUZZ_SECONDS ?= 60
 ONLY ?=
 # The simulator as the tests want it: with other features of the libraries, all would be compiled twice.
 BUILD_SIM := cargo test --locked --workspace --no-run --test seeds
-# What is shipped or measured links our own static RocksDB, whatever `make setup` took.
-FROM_SOURCE := rocksdb=$$(deploy/setup/rocksdb.sh source) && ROCKSDB_LIB_DIR=$$rocksdb
+# Release builds, which are shipped or measured, link our own static RocksDB, whatever `make setup` took.
+FROM_SOURCE := rocksdb=$$(deploy/setup/rocksdb.sh source) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1
 
 .PHONY: setup setup-sim setup-tests demo drill sim mutants fuzz test test-long verify verify-cheap deny fix
 .PHONY: bench bench-limits bench-peers build doc package

@@ -9,3 +9,4 @@ mod install;
 mod metrics;
 mod office;
 mod package;
+mod setup;

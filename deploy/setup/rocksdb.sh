@@ -114,14 +114,32 @@ plan() {
   fi
 }
 
-mkdir -p "$cache"
+link() {
+  # Cargo sees only the link's name, and would keep programs that need the former library.
+  if [ -L .cache/rocksdb ] && [ "$(readlink .cache/rocksdb)" != "$1" ]; then
+    cargo clean --locked --quiet --package librocksdb-sys
+  fi
+  mkdir -p .cache
+  ln -sfn "$1" .cache/rocksdb
+}
+
+# Checkouts share the cache.
+lock() {
+  mkdir -p "$cache"
+  exec 9>"$cache/rocksdb.lock"
+  flock 9
+}
+
 case ${1:-} in
   "")
+    lock
     library=$(any_library)
-    mkdir -p .cache
-    ln -sfn "$library" .cache/rocksdb
+    link "$library"
     ;;
-  source) static_library ;;
+  source)
+    lock
+    static_library
+    ;;
   plan) plan ;;
   *) fail "usage: rocksdb.sh [source|plan]" ;;
 esac

@@ -2,7 +2,7 @@
 # Runs the compiler for this workspace's crates, with two additions that Cargo.toml cannot express.
 
 # A program that links RocksDB as a shared library needs the library's directory as its run path.
-if [ -e "${ROCKSDB_LIB_DIR:-}/librocksdb.so" ]; then
+if [ -z "${ROCKSDB_STATIC:-}" ] && [ -e "${ROCKSDB_LIB_DIR:-}/librocksdb.so" ]; then
   set -- "$@" -C link-arg=-Xlinker -C "link-arg=-rpath=$(realpath "$ROCKSDB_LIB_DIR")"
 fi
 
