@@ -53,6 +53,20 @@ fn funded_fen(cluster: &DevCluster) -> Value {
 }
 
 #[test]
+fn an_amendment_that_was_not_pushed_is_refused_with_the_missing_step() {
+    let cluster = DevCluster::up_without_payouts();
+    let original = pushed(&cluster);
+    cluster.types("deploy activate --build BUILD --start-in 3600 --yes", &original).expect(0);
+    let (options, amended) = with_budget(&original, "amended", &format!("{ORDER}{LATECOMER}"));
+    cluster.run(&format!("plan amend {options}")).expect(0);
+    let refused = cluster.run(&format!("deploy amend --build {} --yes -o json", path(&amended)));
+    refused.says(
+        7,
+        &["do not have this amendment yet", r#""reason":"not_pushed""#, r#""command":"deploy push""#],
+    );
+}
+
+#[test]
 fn an_amendment_and_its_withdrawal_each_take_a_second_treasurer_who_sees_the_change() {
     let mut people = People { cluster: DevCluster::up() };
     let original = pushed(&people.cluster);

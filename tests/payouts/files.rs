@@ -238,6 +238,9 @@ fn a_spoiled_statement_has_every_difference_named_and_pauses_the_payouts() {
     let accept = "--accept paid_twice --accept paid_only_here --reason known";
     assert_eq!(event.json(&format!("{spoiled} {accept}"))["report"]["payouts"]["paused"], false);
 
+    event.types(&format!("{spoiled} --dry-run")).says(8, &["would pause the payouts"]);
+    assert!(!event.cluster.run("payout status").out.contains("reconcile found"));
+
     let paid_twice = format!("paid_twice: Order {}", id(doubled));
     let paid_only_here = format!("paid_only_here: Order {}", id(dropped));
     let named = [paid_twice.as_str(), "spoiled.csv:4", paid_only_here.as_str(), "Payouts are now paused"];

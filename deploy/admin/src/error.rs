@@ -101,6 +101,10 @@ impl OpError {
         OpError::new(ErrorKind::Conflict, message).because(Reason::Contended)
     }
 
+    pub fn no_active_event() -> OpError {
+        OpError::new(ErrorKind::NotFound, "no event is active").because(Reason::NoActiveEvent)
+    }
+
     #[must_use]
     pub fn because(mut self, reason: Reason) -> OpError {
         self.facts.reason = Some(reason);

@@ -149,7 +149,7 @@ impl Money {
         let kv = &*self.sources.kv;
         let manifest = self.manifest();
         let refused = match records::event(kv).await?.map(|active| self.build.check_event(&active.record)) {
-            None => OpError::new(ErrorKind::NotFound, "no event is active"),
+            None => OpError::no_active_event(),
             Some(Err(another)) => another,
             Some(Ok(())) => {
                 return Ok(OpError::new(ErrorKind::Conflict, "the event has just begun: try again"));

@@ -166,7 +166,8 @@ impl AdminContext {
     }
 
     fn elsewhere(&self, error: &OpError) -> OpError {
-        OpError::new(ErrorKind::Unavailable, format!("{} cannot read this build: {error}", self.node))
+        let message = format!("{} cannot read this build: {error}", self.node);
+        OpError::new(ErrorKind::Unavailable, message).with_facts_of(error)
     }
 }
 

@@ -22,7 +22,7 @@ pub fn report(failure: &OpError, format: Format) -> ExitCode {
     if format == Format::Json {
         let mut body = failure.to_body();
         body.error.message = hint::complete(&message);
-        if let Some(advised) = failure.next().and_then(|next| hint::advise(next.clone(), None)) {
+        if let Some(advised) = failure.next().cloned().and_then(hint::advise_with_own_directory) {
             body.error.next = Some(json!(advised));
         }
         pipes::write_error_verbatim(&format!("{}\n", json!(body)));

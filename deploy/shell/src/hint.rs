@@ -18,6 +18,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
+pub(crate) use self::advised::advise_with_own_directory;
 pub use self::advised::{Advised, advise};
 use self::values::{NAMED_ONLY, OTHER_BUILD, PLACEHOLDERS, Source};
 

@@ -107,9 +107,7 @@ pub enum Reason {
     PayoutsNotBegun {
         build: BuildId,
     },
-    PayoutsPaused {
-        build: BuildId,
-    },
+    PayoutsPaused,
     /// `cluster.toml` names another wallet or merchant than the payout terms.
     AccountChanged {
         build: BuildId,

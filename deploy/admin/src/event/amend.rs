@@ -31,7 +31,7 @@ pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
 pub use self::switch_log::note_planned;
 use crate::clients;
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::text::title_of;
 
@@ -45,7 +45,9 @@ pub fn progress<'a>(
         let report = connected.event().await?;
         let now = report.now_ms;
         let hint = "before `deploy activate`, change a plan by running `hongbao plan build` again";
-        let event = report.event.context(ErrorKind::NotFound, format_args!("no event is active: {hint}"))?;
+        let event = report
+            .event
+            .ok_or_else(|| OpError::no_active_event().with_message(format!("no event is active: {hint}")))?;
         build.check_event(&event)?;
         check_open(&event)?;
         let open = event.slots.iter().map(|window| window.slot).filter(|slot| !event.has_begun(*slot, now));

@@ -167,8 +167,10 @@ async fn account_without_books(
     if records::event_of(&*sources.kv, account.build).await?.is_some()
         || treasury.money().is_refunded().await?
     {
-        let message =
-            format!("event {} was not restored from a snapshot: nothing is to catch up", account.event);
+        let message = format!(
+            "event {} was not restored from a snapshot: nothing is to catch up",
+            treasury.build().title()
+        );
         return Err(OpError::new(ErrorKind::NotFound, message));
     }
     let build = treasury.build();

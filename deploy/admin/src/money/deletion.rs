@@ -129,9 +129,9 @@ impl DeleteRequest {
                  `hongbao reconcile run --release`. If the winners were paid in another way, add --accept \
                  {UNRELEASED} and your reason as --reason"
             );
-            return Err(OpError::new(ErrorKind::Refused, message)
-                .because(Reason::CreditsUnreleased { build, fen })
-                .advising(Command::ReconcileRun.of(build).with(["--release"])));
+            return Err(
+                OpError::new(ErrorKind::Refused, message).because(Reason::CreditsUnreleased { build, fen })
+            );
         }
         let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
         let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);

@@ -100,7 +100,7 @@ impl Money {
             self.check_may_end(&ended).await?;
             let request = EventRequest { build: Some(ended.build), ..EventRequest::new(&ended, Step::End) };
             let changed = event::change(connected, request).await?.report.event;
-            ended = changed.context(ErrorKind::NotFound, "no event is active")?;
+            ended = changed.ok_or_else(OpError::no_active_event)?;
         }
         if !self.is_refunded().await? {
             // A restored cluster must not hand out what the sponsors have got back.

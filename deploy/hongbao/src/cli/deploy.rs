@@ -324,7 +324,7 @@ fn explain_unavailable(failure: OpError, files: &[(NodeId, Result<Vec<FileNo>>)]
     if is_known || !is_unknown {
         return failure;
     }
-    OpError::new(failure.kind, NOT_DEPLOYED)
+    failure.with_message(NOT_DEPLOYED)
 }
 
 async fn activate(

@@ -64,7 +64,7 @@ pub(super) fn print_complaints(checks: &Checks) {
     print_skipped(checks);
     for line @ Line { check, verdict, .. } in &checks.lines {
         let label = if *verdict == Verdict::Warn { "warning: " } else { "" };
-        eprintln!("hongbao: {label}{check}: {}", printable(&line.detail.clone()));
+        eprintln!("hongbao: {label}{check}: {}", printable(&line.detail));
     }
 }
 
@@ -81,7 +81,6 @@ fn into_table(mut lines: Vec<Line>) -> String {
     }
     for line in &mut lines {
         line.detail = hint::complete(&line.detail);
-        line.detail = line.detail.clone();
     }
     columns(&["check", "verdict", "detail"], &json!(lines))
 }

@@ -13,7 +13,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::BuildDir;
-use admin::text::{event_title, local_time, timezone};
+use admin::text::{event_title, local_time, timezone, title_of};
 use clap::Args;
 use payment::ledger::AccountKind;
 use payment::refund;
@@ -202,7 +202,10 @@ async fn meant(connected: &Connected, build: Option<&BuildDir>, step: &Step) -> 
         return Ok((report.active()?.clone(), false));
     };
     ErrorKind::Refused.unless(matches!(step, Step::Close { .. }), || {
-        format!("event {} has given way to a later one, and can no longer be paused or reopened", past.event)
+        format!(
+            "event {} has given way to a later one, and can no longer be paused or reopened",
+            title_of(&past)
+        )
     })?;
     build.check_event(&past)?;
     Ok((past, true))

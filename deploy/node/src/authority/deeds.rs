@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use access::records;
 use admin::api::{Accept, EventRequest, KeysRequest, Letters, Stake, Step};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::event::amend::{AmendRequest, ReinstateRequest, words};
 use admin::http::json_body;
 use admin::money::payout::{PayoutRequest, PayoutStep};
@@ -161,8 +161,7 @@ impl Judge<'_> {
 
     /// Judges an amendment, or its withdrawal. The sentence names the manifest, which holds every change.
     pub(super) async fn amend(&self, mut request: AmendRequest) -> Result<Verdict> {
-        let active =
-            records::event(self.kv).await?.context(ErrorKind::NotFound, "no event is active")?.record;
+        let active = records::event(self.kv).await?.ok_or_else(OpError::no_active_event)?.record;
         let version = active.steering.version;
         if request.is_done(&active) || request.build != active.build {
             // It can change nothing, also if the event changes before the endpoint looks.
@@ -192,8 +191,7 @@ impl Judge<'_> {
 
     /// Judges the return to the plan that a lost cluster ran last.
     async fn reinstate(&self, mut request: Box<ReinstateRequest>) -> Result<Verdict> {
-        let active =
-            records::event(self.kv).await?.context(ErrorKind::NotFound, "no event is active")?.record;
+        let active = records::event(self.kv).await?.ok_or_else(OpError::no_active_event)?.record;
         if request.is_done(&active) || request.version != active.steering.version {
             request.version = u64::MAX;
             return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });

@@ -41,7 +41,7 @@ const NOTED_DEPOSITS_MAX: usize = 10;
 /// runs another edition, `Refused` if a check fails, `Unverified` if this node holds another manifest.
 pub async fn amend(admin: &AdminContext, request: &AmendRequest) -> Result<EventOutcome> {
     let kv = &*admin.kv;
-    let event = records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")?;
+    let event = records::event(kv).await?.ok_or_else(OpError::no_active_event)?;
     let Versioned { record, revision } = event;
     if request.is_done(&record) {
         let warnings = if request.dry_run { Vec::new() } else { book(admin, &record).await };
@@ -105,7 +105,7 @@ async fn check_not_held(kv: &dyn Kv, event: &EventRecord) -> Result<()> {
 pub async fn reinstate(admin: &AdminContext, request: &ReinstateRequest) -> Result<EventOutcome> {
     let kv = &*admin.kv;
     let lost = &request.lost;
-    let seen = records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")?;
+    let seen = records::event(kv).await?.ok_or_else(OpError::no_active_event)?;
     if request.is_done(&seen.record) {
         let warnings = book(admin, &seen.record).await;
         return Ok(EventOutcome { report: record::report(admin).await?, changed: false, warnings });

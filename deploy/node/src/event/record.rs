@@ -6,7 +6,7 @@
 use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::money::restored::{check_caught_up, check_may_resume};
 use admin::security::journal;
 use admin::text::title_of;
@@ -113,11 +113,14 @@ pub async fn take(
         return Err(OpError::new(ErrorKind::Refused, message));
     }
     if request.version != record.steering.version {
-        ErrorKind::Conflict.unless(was_taken(&record, request), || {
-            let has = record.steering.version;
-            let seen = request.version;
-            format!("{} (the event has version {has}, not {seen})", changed_meanwhile().message)
-        })?;
+        if !was_taken(&record, request) {
+            let conflict = changed_meanwhile();
+            let message = format!(
+                "{conflict} (the event has version {}, not {})",
+                record.steering.version, request.version
+            );
+            return Err(conflict.with_message(message));
+        }
         return Ok((record, true));
     }
     match request.step {
@@ -176,7 +179,7 @@ pub(crate) async fn meant(kv: &dyn Kv, request: &EventRequest) -> Result<Version
     {
         return Ok(event);
     }
-    records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")
+    records::event(kv).await?.ok_or_else(OpError::no_active_event)
 }
 
 /// True if the change that followed the version that the request names is the request's own: it was sent to

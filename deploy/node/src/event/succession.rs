@@ -5,7 +5,7 @@
 
 use access::lifecycle::Change;
 use access::records;
-use admin::advice::{Command, Next};
+use admin::advice::Command;
 use admin::api::{Accept, ActivateRequest};
 use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::money::restored::check_caught_up;
@@ -69,9 +69,7 @@ pub(crate) fn not_closed(active: &EventRecord) -> OpError {
         active.build,
         active.state.name()
     );
-    let error =
-        OpError::new(ErrorKind::Conflict, message).because(Reason::EventRunning { build: active.build });
-    error.advising(Next::finish(active.build, &active.event))
+    OpError::new(ErrorKind::Conflict, message).because(Reason::EventRunning { build: active.build })
 }
 
 fn check_unended(unended: &[EventRecord], next: &EventRecord) -> Result<()> {

@@ -156,8 +156,7 @@ impl Case<'_> {
             let message = format!(
                 "payouts of build {build} have not begun: `hongbao reconcile run --release` begins them"
             );
-            let error = OpError::new(ErrorKind::NotFound, message).because(Reason::PayoutsNotBegun { build });
-            error.advising(Command::ReconcileRun.of(build).with(["--release"]))
+            OpError::new(ErrorKind::NotFound, message).because(Reason::PayoutsNotBegun { build })
         })
     }
 
@@ -254,7 +253,7 @@ impl Case<'_> {
         let event = event_title(&terms.event, terms.title());
         let fix = "see why with `hongbao payout status`, and run `hongbao payout resume` first";
         let error = OpError::new(ErrorKind::Refused, format!("payouts of event {event} are paused: {fix}"));
-        Err(error.because(Reason::PayoutsPaused { build }).advising(Command::PayoutStatus.of(build)))
+        Err(error.because(Reason::PayoutsPaused).advising(Command::PayoutStatus.of(build)))
     }
 
     fn check_no_payer_sends(&self, verb: &str) -> Result<()> {

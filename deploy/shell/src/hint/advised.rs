@@ -25,13 +25,13 @@ pub struct Advised {
 }
 
 impl Invocation {
-    /// Completes advice. `directory` is that of its build; by default the caller's own, if that holds the build.
+    /// Completes advice. `directory` is that of its build, if the caller has it.
     pub fn advise(&self, next: Next, directory: Option<&Path>) -> Advised {
         let mut words: Vec<String> = next.command.words().split(' ').map(str::to_owned).collect();
         words.extend(next.arguments.iter().cloned());
         let mut missing = Vec::new();
-        if let Some(build) = next.build {
-            match directory.or_else(|| self.directory_of(build)) {
+        if next.build.is_some() {
+            match directory {
                 Some(directory) => words.extend([BUILD.to_owned(), directory.display().to_string()]),
                 None => missing.push(BUILD.to_owned()),
             }
@@ -49,7 +49,8 @@ impl Invocation {
         Advised { next, argv: words, missing }
     }
 
-    fn directory_of(&self, build: BuildId) -> Option<&Path> {
+    /// Returns the caller's own directory, if it holds this build.
+    pub fn directory_of(&self, build: BuildId) -> Option<&Path> {
         let directory = self.build.as_deref()?;
         let own = BuildDir::load(Arc::new(RealDisk), directory).ok()?;
         (own.manifest.build == build).then_some(directory)
@@ -59,4 +60,11 @@ impl Invocation {
 /// Completes advice for the running command. Returns `None` outside the program `hongbao`.
 pub fn advise(next: Next, directory: Option<&Path>) -> Option<Advised> {
     Some(running()?.advise(next, directory))
+}
+
+/// Does the same with the running command's own directory, if that holds the advised build.
+pub(crate) fn advise_with_own_directory(next: Next) -> Option<Advised> {
+    let running = running()?;
+    let directory = next.build.and_then(|build| running.directory_of(build));
+    Some(running.advise(next, directory))
 }

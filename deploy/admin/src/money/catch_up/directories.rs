@@ -57,7 +57,7 @@ pub(super) fn others(build: &BuildDir, named: &[PathBuf]) -> Result<Vec<BuildDir
                 "--with {} holds build {} of event {}, not build {}: catch up each build with a command of its own",
                 dir.display(),
                 other.manifest.build,
-                other.manifest.event,
+                other.title(),
                 build.manifest.build
             );
             return Err(OpError::new(ErrorKind::Invalid, message));

@@ -14,7 +14,6 @@ use ticket::money::{Tally, yuan};
 use world::UnixMs;
 use world::text::{grouped, printable};
 
-use crate::advice::Command;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
@@ -120,11 +119,13 @@ fn failure(error: FileError, timezone: &str) -> OpError {
             (ErrorKind::Refused, message)
         }
         &FileError::NotBegun(build) => {
-            let error =
-                OpError::from_cause(ErrorKind::NotFound, error).because(Reason::PayoutsNotBegun { build });
-            return error.advising(Command::ReconcileRun.of(build).with(["--release"]));
+            return OpError::from_cause(ErrorKind::NotFound, error)
+                .because(Reason::PayoutsNotBegun { build });
         }
-        FileError::Paused(_) => (ErrorKind::Refused, error.to_string()),
+        FileError::Paused(_) => {
+            let failure = OpError::new(ErrorKind::Refused, printable(&error.to_string()));
+            return failure.because(Reason::PayoutsPaused).with_cause(error);
+        }
         FileError::Store(_)
         | FileError::Mandate(_)
         | FileError::TermsNotSigned(_)

@@ -5,7 +5,7 @@
 use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
-use admin::advice::{Command, Next};
+use admin::advice::Command;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::Procedure;
@@ -169,7 +169,11 @@ fn postponed(wait: Wait, plan: &FinishPlan) -> OpError {
     }
     let build = plan.event.build;
     let error = OpError::new(ErrorKind::Unavailable, message).because(wait.reason(build));
-    error.advising(wait.next(build).unwrap_or_else(|| Next::finish(build, &plan.event.event)))
+    // A wait that only time ends needs the same command again, with the caller's own options.
+    match wait.next(build) {
+        Some(next) => error.advising(next),
+        None => error,
+    }
 }
 
 fn stopped(objection: Objection) -> OpError {

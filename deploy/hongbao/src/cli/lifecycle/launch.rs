@@ -179,10 +179,9 @@ async fn follow(procedure: Procedure<'_>, args: &LaunchArgs, mut shown: Value, f
     print(format, &shown, |_| format!("The follower has ended: {}.", progress_line(&progress)))?;
     followed.as_ref().map_or(Ok(()), Followed::verdict).map_err(|error| {
         let command = args.follow_command();
-        OpError::new(
-            error.kind,
-            format!("{}\nThe event goes on. Those options belong to `{command}`.", printable(&error.message)),
-        )
+        let message =
+            format!("{}\nThe event goes on. Those options belong to `{command}`.", printable(&error.message));
+        error.with_message(message)
     })
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use admin::api::EventReport;
 use admin::connection::Connected;
 use admin::doctor::Caller;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::PushProgress;
 use admin::lifecycle::{Frontend, Notice, Pending, Procedure};
 use clap::Args;
@@ -45,7 +45,8 @@ impl Common {
         if self.dry_run || self.consent.yes || io::stdin().is_terminal() {
             return Ok(());
         }
-        Err(OpError::new(ErrorKind::Invalid, "cannot ask for confirmation without a terminal: add --yes"))
+        let message = "cannot ask for confirmation without a terminal: add --yes";
+        Err(OpError::new(ErrorKind::Invalid, message).because(Reason::NeedsConfirmation))
     }
 
     pub fn confirm(&self, event: &str) -> Result<()> {

@@ -46,7 +46,7 @@ pub struct StatementArgs {
 impl StatementArgs {
     /// Adds the findings and figures about payouts to a report, and pauses payouts if they call for it. It does
     /// nothing without `--statement`. `accept` has the kinds of findings that the treasurer accepts.
-    /// `connected` is `None` for an archive, which has no payouts to pause.
+    /// `connected` is `None` for an archive, which has no payouts to pause. A `dry_run` pauses nothing.
     pub async fn compare(
         &self,
         money: &Money,
@@ -54,6 +54,7 @@ impl StatementArgs {
         build: &BuildDir,
         accept: &[FindingKind],
         report: &mut Report,
+        dry_run: bool,
     ) -> Result<()> {
         if self.statement.is_empty() {
             return Ok(());
@@ -69,8 +70,8 @@ impl StatementArgs {
         let builds = payouts.iter().flat_map(|payouts| &payouts.builds);
         let mandate = builds.map(|own| &own.mandate).find(|own| own.terms().build == report.build);
         eprintln!("hongbao: comparing the purses with their rows and the statement");
-        let compared =
-            comparison.run(books, statement, report, mandate, |reason| pause(connected, build, reason));
+        let compared = comparison
+            .run(books, statement, report, mandate, |reason| pause(connected, build, reason, dry_run));
         compared.await.map_err(|error| failure(error).of_read())
     }
 
@@ -95,8 +96,12 @@ impl StatementArgs {
 }
 
 /// Pauses the payouts, and returns whether that succeeded. A failure must not hide the findings.
-async fn pause(connected: Option<&Connected>, build: &BuildDir, reason: String) -> bool {
+async fn pause(connected: Option<&Connected>, build: &BuildDir, reason: String, dry_run: bool) -> bool {
     let Some(connected) = connected else { return false };
+    if dry_run {
+        eprintln!("hongbao: would pause the payouts: {reason}");
+        return false;
+    }
     let paused = payout::request(connected, build.manifest.build, PayoutStep::Pause, &reason).await;
     if let Err(failure) = &paused {
         eprintln!(

@@ -44,7 +44,7 @@ pub enum ReconcileCommand {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("paying").args(["release", "follow"]).multiple(true))]
-#[command(group = ArgGroup::new("changing").args(["credit", "release", "follow"]).multiple(true))]
+#[command(group = ArgGroup::new("changing").args(["credit", "release", "follow", "statement"]).multiple(true))]
 pub struct RunArgs {
     #[command(flatten)]
     place: Place,
@@ -72,7 +72,7 @@ pub struct RunArgs {
     /// China, payout.deadline_days ahead and a day after the last ticket expires]
     #[arg(long, value_name = "TIME", requires = "paying")]
     deadline: Option<String>,
-    /// Show what --credit, --release or --follow would ask to have approved, and change nothing
+    /// Show what --credit, --release, --follow or --statement would do, and change nothing
     #[arg(long, requires = "changing")]
     dry_run: bool,
     /// Check an earlier event that has been refunded, instead of the active one
@@ -137,6 +137,7 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
             &build,
             &args.accept,
             &mut reconciled.report,
+            args.dry_run,
         ))
         .await?;
         return conclude(reconciled, &money, &build, pays_out, args, format).await;
@@ -171,7 +172,7 @@ async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()>
     let (archive, build) = args.place.open_archive(file)?;
     let money = admin::money::archive::money(&archive, &build).with_progress(progress::of_reconcile());
     let mut report = admin::money::archive::reconcile(&archive, &money).await?;
-    args.statement.compare(&money, None, &build, &args.accept, &mut report).await?;
+    args.statement.compare(&money, None, &build, &args.accept, &mut report, args.dry_run).await?;
     let reconciled = Reconciled { report, credited_now: None, payouts: Payouts::default() };
     conclude(reconciled, &money, &build, archive.summary().has_backend, args, format).await
 }
@@ -257,7 +258,7 @@ async fn conclude(
         if !is_said_below && let Some(gap) = Gap::of(&report) {
             text.push_str(&format!("\nnot complete: {}", describe_gap(&gap)));
         }
-        if dry_run && !release {
+        if dry_run && credit && !release {
             let pending = if objection.is_none() { report.totals.pending } else { 0 };
             text.push_str(&format!("\nwould credit {} pending packets\n{DRY_RUN}", grouped(pending)));
         }

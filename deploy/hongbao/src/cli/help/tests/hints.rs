@@ -191,7 +191,8 @@ fn every_wait_for_payouts_advises_a_whole_command_line() {
 
 #[test]
 fn advice_never_gets_a_directory_that_does_not_hold_its_build() {
-    let advised = invocation(RUNNING).advise(Command::EventDelete.of(BUILD), None);
+    let running = invocation(RUNNING);
+    let advised = running.advise(Command::EventDelete.of(BUILD), running.directory_of(BUILD));
     assert_eq!(advised.argv, ["hongbao", "event", "delete", "--dir", "gala"]);
     assert_eq!(advised.missing, ["--build", "--archive"]);
 }
