@@ -191,7 +191,12 @@ impl RuleError {
     /// Returns what to write instead, if the key or the value is wrong.
     pub fn hint(&self) -> Option<String> {
         match self {
-            RuleError::Unknown(_) => Some(format!("use one of {}", KEYS.map(|(key, _)| key).join(", "))),
+            RuleError::Unknown(_) => {
+                // Not `join`: LLVM unrolls it over this constant array, and then optimises the result for many minutes.
+                let keys = KEYS.iter().map(|(key, _)| (*key).to_owned());
+                let keys = keys.reduce(|list, key| format!("{list}, {key}"))?;
+                Some(format!("use one of {keys}"))
+            }
             RuleError::Value { accepts, .. } => Some(format!("give {accepts}")),
             RuleError::TooMany { .. } | RuleError::Planned { .. } => None,
         }
