@@ -2,7 +2,8 @@
 # Prints the paths of earlier releases' programs, for the tests of rolling upgrades: `release.sh [VERSION]…`, by
 # default of all. Each is built from git's history once per machine.
 #
-# HONGBAO_RELEASE_PROGRAM names a program of 0.1.0 that is already built, and HONGBAO_RELEASE_PROGRAM_0_2_0 one of 0.2.0.
+# To use programs that are already built, set HONGBAO_RELEASE_PROGRAM for 0.1.0, HONGBAO_RELEASE_PROGRAM_0_2_0 and
+# HONGBAO_RELEASE_PROGRAM_0_3_0.
 set -euo pipefail
 
 fail() {
@@ -26,30 +27,35 @@ prepare() (
   mkdir -p "$(dirname "$program")"
   exec 9>"$program.lock"
   flock 9
-  if [ ! -x "$program" ]; then
+  # A program is also built again if its shared library is gone.
+  if ! "$program" --version >/dev/null 2>&1; then
     git cat-file -e "$commit^{commit}" 2>/dev/null ||
       fail "this checkout lacks commit $commit: run \`git fetch --unshallow\`, or set $variable"
-    [ -e .cache/rocksdb/librocksdb.a ] || fail "RocksDB is not built yet: run \`make setup\`"
+    [ -e .cache/rocksdb/librocksdb.so ] || [ -e .cache/rocksdb/librocksdb.a ] ||
+      fail ".cache/rocksdb holds no RocksDB: run \`make setup\`"
     echo "building release $version into $program (once on this machine)" >&2
     source="$program.source"
     rm -rf "$source"
     trap 'rm -rf "$source"' EXIT
     mkdir "$source"
     git archive "$commit" | tar -x -C "$source"
-    # Both releases link the same RocksDB as this checkout.
+    # Every release uses this checkout's version of RocksDB. The real path stays valid when the link changes.
     rocksdb=$(realpath .cache/rocksdb)
-    (cd "$source" && ROCKSDB_LIB_DIR=$rocksdb CARGO_TARGET_DIR=$source/target CARGO_PROFILE_DEV_DEBUG=false \
-      CARGO_INCREMENTAL=0 cargo build --locked --bin hongbao) >&2
+    # Cargo reads .cargo/config.toml from the working directory. Ours gives a shared library its run path, whereas
+    # the releases' own demand a static one.
+    ROCKSDB_LIB_DIR=$rocksdb CARGO_TARGET_DIR=$source/target CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+      cargo build --manifest-path "$source/Cargo.toml" --locked --bin hongbao >&2
     mv "$source/target/debug/hongbao" "$program"
   fi
   echo "$program"
 )
 
-[ $# -gt 0 ] || set -- 0.1.0 0.2.0
+[ $# -gt 0 ] || set -- 0.1.0 0.2.0 0.3.0
 for version in "$@"; do
   case $version in
     0.1.0) prepare "$version" 2745e907 HONGBAO_RELEASE_PROGRAM ;;
     0.2.0) prepare "$version" f5318d66 HONGBAO_RELEASE_PROGRAM_0_2_0 ;;
-    *) fail "there is no release $version: name 0.1.0 or 0.2.0" ;;
+    0.3.0) prepare "$version" c9610409 HONGBAO_RELEASE_PROGRAM_0_3_0 ;;
+    *) fail "there is no release $version: name 0.1.0, 0.2.0 or 0.3.0" ;;
   esac
 done
