@@ -89,21 +89,27 @@ class Cluster:
         """Returns the time that the cluster's processes see, in seconds since 1970."""
         return int(self.tool("date", "+%s"))
 
-    def attempt(self, line: str, person: str = "") -> subprocess.CompletedProcess[str]:
-        """Runs a command line once, with the token of `person` or else the cluster's own."""
+    def start(self, line: str, person: str = "") -> subprocess.Popen[str]:
+        """Starts a command line, with the token of `person` or else the cluster's own."""
         env = dict(self.env)
         if person:
             env["HONGBAO_TOKEN_FILE"] = f"cluster/people/{person}.token"
         words = [str(self.program), *line.split()]
-        return subprocess.run(
+        return subprocess.Popen(
             words,
             cwd=self.work,
             env=env,
             stdin=subprocess.DEVNULL,
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             text=True,
-            check=False,
         )
+
+    def attempt(self, line: str, person: str = "") -> subprocess.CompletedProcess[str]:
+        """Runs a command line once."""
+        process = self.start(line, person)
+        output, errors = process.communicate()
+        return subprocess.CompletedProcess(line, process.returncode, output, errors)
 
     def run(self, line: str, person: str = "", code: int = 0) -> subprocess.CompletedProcess[str]:
         """Runs a command line that must end with `code`, again after a transient failure."""
@@ -122,7 +128,10 @@ class Cluster:
 
     def url(self, node: str, port: str) -> str:
         """Returns the beginning of the URLs at a port of a node."""
-        address = next(entry[port] for entry in self.settings()["node"] if entry["id"] == node)
+        settings = self.settings()
+        if port == "office":
+            return f"https://127.0.0.1:{settings['office']['ports'][node]}"
+        address = next(entry[port] for entry in settings["node"] if entry["id"] == node)
         return f"https://{address}"
 
     def certificates(self) -> list[str]:
@@ -160,10 +169,10 @@ class Cluster:
         pairs = (line.split(": ", 1) for line in lines if ": " in line)
         return Answer(status, {name.lower(): value for name, value in pairs}, ran.stdout, ran.returncode == 0)
 
-    def post(self, node: str, path: str, token: str, body: dict[str, str]) -> Answer:
-        """Posts JSON to a node's edge as a user."""
+    def post(self, node: str, path: str, token: str, body: dict[str, str], port: str = "edge") -> Answer:
+        """Posts JSON to a node, by default as a user."""
         options = ["--header", "content-type: application/json", "--data", json.dumps(body)]
-        return self.call(self.url(node, "edge") + path, options, token)
+        return self.call(self.url(node, port) + path, options, token)
 
     def win(self, node: str, token: str, history: str = "") -> dict[str, str]:
         """Shakes until a packet is won; returns the answer."""

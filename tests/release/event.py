@@ -5,29 +5,41 @@ import json
 import os
 import re
 import signal
+import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster import NODES, Cluster, Failure, wait_for
+from cluster import NODES, TRANSIENT, Cluster, Failure, wait_for
 from names import Names
 
 #: Pages of the two sponsors. Only the second one's packets are credited at once.
 AURORA = "aurora"
 BLUEFIN = "bluefin"
 PACKETS_PER_USER = 3
+DEFAULT_ALLOWANCE = 1
 STORAGE_NODES = ("a2", "b2")
 PORTS_PER_NODE = 10
 #: The row that the amendment adds to the budget.
-ADDED_BATCH = "5,1003,Cedar Tea,ESC-1003-L,logo,200,400.00,2.00,2.00,fixed,,2016-02-07\n"
-ISSUER = "https://login.example"
+ADDED_BATCH = "CT-5,1003,Cedar Tea,ESC-1003-L,logo,200,400.00,2.00,2.00,fixed,,2016-02-07\n"
+UNAVAILABLE = 6
 REFUSED = 7
 BUILD = "--build build"
 CLOSE = "deploy close --grace 0 --yes --event gala"
+FINISH = f"event finish {BUILD} --out closing --grace 0 --yes"
+#: Times of a launch: the first slot begins at once, and outlasts the script.
+AT_ONCE = "--scheme A --start-in 1 --slot 7200 --yes"
 ISSUE_AT_ONCE = "rules set finish_percent=1 pace_percent=10000 user_interval_ms=0 --reason samples --yes"
 WALLET_FAULTS = "dev wallet faults --refuse refused --block blocked"
 #: Host name that the nodes see: RocksDB writes it into every table file.
 HOST = "sample"
+
+
+def issuer(service: str) -> str:
+    """Returns the name by which a login service signs its tokens."""
+    return f"https://{service}.example"
 
 
 @dataclass
@@ -50,14 +62,16 @@ class Event:
         self.users: dict[str, User] = {}
         self.sessions: dict[str, str] = {}
         self.approvals: dict[str, str] = {}
+        #: Code of the invitation that nobody has accepted.
+        self.invitation = ""
         self.past_users: dict[str, dict[str, User]] = {}
         #: What a node says about its program.
         self.program: Any = None
         self.last_user = 0
 
-    def do(self, line: str, person: str = "") -> Any:
-        """Runs a command line; notes and returns its JSON."""
-        output = json.loads(self.cluster.run(f"{line} -o json", person).stdout)
+    def do(self, line: str, person: str = "", code: int = 0) -> Any:
+        """Runs a command line that must end with `code`; notes and returns its JSON."""
+        output = json.loads(self.cluster.run(f"{line} -o json", person, code).stdout)
         self.names.note_output(line, output)
         return output
 
@@ -69,12 +83,39 @@ class Event:
             raise Failure(f"hongbao {line} asks for no approval: {refusal}")
         return found[1]
 
-    def do_with_two(self, line: str) -> str:
-        """Has ada run a command line with bob's approval; returns the approval's id."""
+    def approve(self, line: str) -> str:
+        """Has ada ask for the approval of a command line, and bob give it; returns its id."""
         approval = self.ask(line)
         self.do(f"approve {approval} --yes", "bob")
+        return approval
+
+    def do_with_two(self, line: str) -> str:
+        """Has ada run a command line with bob's approval; returns the approval's id."""
+        approval = self.approve(line)
         self.do(line, "ada")
         return approval
+
+    @contextmanager
+    def following(self, launch: str, name: str, person: str = "") -> Iterator[subprocess.Popen[str]]:
+        """Runs an `event launch --follow`, and yields its process once the event `name` has payouts."""
+        line = f"{launch} -o json"
+        process = self.cluster.start(line, person)
+
+        def has_payouts() -> bool:
+            nonlocal process
+            if process.poll() in TRANSIENT:
+                process = self.cluster.start(line, person)
+            elif process.poll() is not None:
+                raise Failure(f"hongbao {line}: exit code {process.returncode}\n{process.communicate()[1]}")
+            builds = json.loads(self.cluster.run("payout status -o json", person).stdout)["builds"]
+            return any(build["event"] == name for build in builds)
+
+        try:
+            wait_for(f"event {name} has payouts", has_payouts)
+            yield process
+        finally:
+            process.kill()
+            process.wait()
 
     def start_nodes(self, line: str) -> None:
         """Runs a command line that starts nodes, which must not learn this machine's name."""
@@ -96,9 +137,10 @@ class Event:
         self.start_nodes("dev up")
 
     def add_people(self) -> None:
-        """Adds the operator eve, and the treasurers ada and bob."""
+        """Adds the operator eve, sue of support, and the treasurers ada and bob."""
         (self.cluster.dir / "people").mkdir()
         self.add_person("eve", "operator")
+        self.add_person("sue", "support")
         self.add_person("ada", "treasurer")
         self.add_person("bob", "treasurer", by="ada")
 
@@ -107,7 +149,7 @@ class Event:
         digest = self.do(f"person token cluster/people/{person}.token")["digest"]
         self.do(f"person add {person} --role {role} --digest {digest}", by)
         token = self.token_of(person)
-        urls = [self.cluster.url(node, "admin") + "/v1/people" for node in NODES]
+        urls = [self.cluster.url(node, "admin") + "/v1/me" for node in NODES]
         wait_for(
             f"{person} is known", lambda: all(self.cluster.call(url, (), token).status == 200 for url in urls)
         )
@@ -136,7 +178,12 @@ class Event:
         """Builds the plan, releases all packets of its first slot, and stores records of other kinds."""
         self.do("plan build --budget input/budget.csv --script input/script.toml --scheme A --out original")
         self.deploy("original")
-        self.approvals["used"] = self.do_with_two("deploy activate --build original --start-in 1 --slot 7200 --yes")
+        inputs = "--budget input/budget.csv --script input/script.toml"
+        launch = f"event launch {inputs} --build original {AT_ONCE} --follow --delay 1s"
+        self.approvals["used"] = self.approve(launch)
+        # The follower is killed, so that later packets stay in the states that `play` gives them.
+        with self.following(launch, "gala", "ada"):
+            pass
         self.do(ISSUE_AT_ONCE, "eve")
         wait_for("every node has the resources", self.publish)
         self.do("resource rollout 1 --percent 100 --spread 0")
@@ -151,13 +198,14 @@ class Event:
         (self.cluster.work / "amended.csv").write_text(budget + ADDED_BATCH)
         self.do("plan amend --build original --budget amended.csv --out build")
         self.deploy("build")
-        self.do_with_two(f"deploy amend {BUILD} --yes")
+        self.approvals["amend"] = self.do_with_two("event amend --build original --budget amended.csv --yes")
 
-    def new_user(self, name: str = "") -> User:
+    def new_user(self, name: str = "", allowance: int | None = None) -> User:
         """Logs another user in, by a name or else by the next number."""
         self.last_user += 1
         login = name or str(self.last_user)
-        return User(login, self.do(f"token issue --user {login}")["token"])
+        option = "" if allowance is None else f"--allowance {allowance}"
+        return User(login, self.do(f"token issue --user {login} {option}")["token"])
 
     def winner(self, name: str = "") -> User:
         """Has a new user win and open a packet, which the caller then credits."""
@@ -166,19 +214,25 @@ class Event:
         self.open(user, "credited")
         return user
 
-    def json_web_token(self, user: str) -> str:
+    def add_login_service(self, service: str, options: str = "") -> None:
+        """Generates the key of a login service, and has the cluster trust it."""
+        self.cluster.tool("openssl", "genpkey", "-algorithm", "ed25519", "-out", f"{service}.pem")
+        self.cluster.tool("openssl", "pkey", "-in", f"{service}.pem", "-pubout", "-out", f"{service}.pub")
+        self.do_with_two(f"session keys add {service} {service}.pub --issuer {issuer(service)} {options} --yes")
+
+    def json_web_token(self, service: str, user: str, **more_claims: int) -> str:
         """Signs a session as a login service does."""
 
         def part(data: bytes) -> str:
             return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
         now = self.cluster.now()
-        head = {"alg": "EdDSA", "kid": "login"}
-        claims = {"iss": ISSUER, "aud": "dev", "sub": user, "iat": now, "exp": now + 86_400}
+        head = {"alg": "EdDSA", "kid": service}
+        claims = {"iss": issuer(service), "aud": "dev", "sub": user, "iat": now, "exp": now + 86_400, **more_claims}
         signed = ".".join(part(json.dumps(half).encode()) for half in (head, claims))
         (self.cluster.work / "signed").write_text(signed)
         signature = self.cluster.tool(
-            "openssl", "pkeyutl", "-sign", "-rawin", "-inkey", "login.pem", "-in", "signed"
+            "openssl", "pkeyutl", "-sign", "-rawin", "-inkey", f"{service}.pem", "-in", "signed"
         )
         return f"{signed}.{part(signature)}"
 
@@ -191,10 +245,10 @@ class Event:
 
     def log_in(self, user: User) -> None:
         """Gives one user a session of every kind, and revokes the sessions of another."""
-        self.cluster.tool("openssl", "genpkey", "-algorithm", "ed25519", "-out", "login.pem")
-        self.cluster.tool("openssl", "pkey", "-in", "login.pem", "-pubout", "-out", "login.pub")
-        self.do_with_two(f"session keys add login login.pub --issuer {ISSUER} --yes")
-        jwt = self.json_web_token(user.id)
+        self.add_login_service("login")
+        self.add_login_service("tasks", "--allowance-claim allowance")
+        jwt = self.json_web_token("login", user.id)
+        self.sessions["jwt_with_allowance"] = self.json_web_token("tasks", user.id, allowance=2)
         own = self.do(f"token issue --user {user.id} --event gala")["token"]
         self.sessions["own"] = own
         self.sessions["own_countersigned"] = self.countersigned(own)
@@ -211,11 +265,11 @@ class Event:
             self.names.note_json("edge POST /v1/shake", won[-1])
         return won
 
-    def holder(self, role: str, pages: list[str]) -> User:
-        """Finds a user who wins packets of these sponsors. Each node gives as many as the limit."""
+    def holder(self, role: str, pages: list[str], allowance: int | None = PACKETS_PER_USER) -> User:
+        """Finds a user who wins packets of these sponsors. Each node gives as many as the allowance."""
         while True:
-            user = self.new_user()
-            won = [packet for node in NODES for packet in self.win_at(node, user, PACKETS_PER_USER)]
+            user = self.new_user(allowance=allowance)
+            won = [packet for node in NODES for packet in self.win_at(node, user, allowance or DEFAULT_ALLOWANCE)]
             by_page = {page: [packet for packet in won if packet["page"] == page] for page in pages}
             if all(pages.count(page) <= len(packets) for page, packets in by_page.items()):
                 user.unopened = [by_page[page].pop() for page in pages]
@@ -240,8 +294,9 @@ class Event:
             if not ran.stdout:
                 return False
             report = json.loads(ran.stdout)["report"]
-            booked = report["totals"]["credited"] + report["totals"]["pending"]
-            return booked == packets and report["unjournalled"]["count"] == 0
+            booked: int = report["totals"]["credited"] + report["totals"]["pending"]
+            unjournalled: int = report["unjournalled"]["count"]
+            return booked == packets and unjournalled == 0
 
         wait_for(f"the books of {build} hold {packets} packets", agree)
 
@@ -253,7 +308,11 @@ class Event:
         """Waits until the wallet has answered about a user's only order, and the order is in this state."""
 
         def is_answered() -> bool:
-            purse = json.loads(self.cluster.run(f"payout show {user.id} -o json").stdout)["purses"][0]
+            shown = self.cluster.attempt(f"payout show {user.id} -o json")
+            # The user has no purse until a follower has released the packet.
+            if shown.returncode != 0:
+                return False
+            purse = json.loads(shown.stdout)["purses"][0]
             states = [order["state"] for order in purse["orders"]]
             return states == [state] and (state == "paid" or purse["note"] is not None)
 
@@ -261,25 +320,28 @@ class Event:
         self.do(f"payout show {user.id}")
 
     def pay(self) -> None:
-        """Credits and releases what is opened, with users whose orders are paid, refused and left open."""
+        """Credits and releases what is opened, with users who are held, paid, refused or left open."""
         states = {"paid": "paid", "refused": "refused", "blocked": "open", "paid_after_snapshot": "open"}
-        for role in states:
+        for role in (*states, "held", "freed"):
             self.users[role] = self.winner(role)
+        self.do(f"payout hold held freed {BUILD} --reason review --yes", "eve")
+        self.do(f"payout unhold freed {BUILD} --reason appeal --yes", "ada")
         self.do(f"{WALLET_FAULTS} --block paid_after_snapshot")
         self.wait_for_books(self.count("credited"))
         self.do_with_two(f"reconcile run {BUILD} --credit")
-        self.do_with_two(f"reconcile run {BUILD} --release")
+        self.do_with_two(f"reconcile run {BUILD} --release --delay 0")
         for role, user in self.users.items():
-            if user.opened:
+            if user.opened and role != "held":
                 self.wait_for_order(user, states.get(role, "paid"))
 
     def save(self) -> None:
-        """Saves the snapshots, makes a payment that they lack, and pauses payouts so that orders keep their states."""
+        """Saves the snapshots, adds a payment and a hold that they lack, and pauses payouts to keep orders open."""
         self.do("kv snapshot save kv.snapshot")
         self.do("money snapshot save money.snapshot")
         self.do(WALLET_FAULTS)
         self.do(f"payout retry paid_after_snapshot {BUILD} --yes", "ada")
         self.wait_for_order(self.users["paid_after_snapshot"], "paid")
+        self.do(f"payout hold held_after_snapshot {BUILD} --reason review --yes", "eve")
         self.do(f"payout pause {BUILD} --reason samples --yes", "eve")
         self.do("audit export journal.jsonl")
 
@@ -288,14 +350,16 @@ class Event:
         at_limit = self.holder("at_limit", [AURORA, AURORA, BLUEFIN, BLUEFIN])
         at_sponsor_limit = self.holder("at_sponsor_limit", [AURORA, AURORA, AURORA, BLUEFIN])
         below_limit = self.holder("below_limit", [BLUEFIN, BLUEFIN, AURORA, AURORA])
+        # Only their allowances stop these two before their last tickets.
+        at_allowance = self.holder("at_allowance", [AURORA, BLUEFIN, BLUEFIN], allowance=2)
+        at_default = self.holder("at_default_allowance", [AURORA, BLUEFIN], allowance=None)
         self.log_in(at_limit)
         for role, count in (("full_history", PACKETS_PER_USER), ("lost_answer", 1)):
-            user = self.users[role] = self.new_user()
+            user = self.users[role] = self.new_user(allowance=PACKETS_PER_USER)
             user.unopened = self.win_at("a1", user, count)
 
         self.open(at_limit, "credited")
         self.open(below_limit, "credited")
-        # In release 0.2.0 this fails for an amended event.
         self.do("doctor")
         self.amend()
         self.pay()
@@ -307,11 +371,13 @@ class Event:
         self.do("switch set settling off --yes", "eve")
         # Settlers read the switch five times a second, and finish the lease that they wait for.
         time.sleep(3)
-        self.open(at_limit, "queued")
-        self.open(at_sponsor_limit, "queued")
+        for user in (at_limit, at_sponsor_limit, at_allowance, at_default):
+            self.open(user, "queued")
         refusal = self.cluster.open("a1", at_limit.token, at_limit.unopened[0]["ticket"])
         self.names.note_json("edge POST /v1/open", refusal.json())
         self.approvals["open"] = self.ask(CLOSE)
+        self.approvals["waiting_agenda"] = self.ask(FINISH)
+        self.invitation = self.do("person invite cy --role treasurer", "ada")["code"]
         self.save()
         # These show some names only at nodes that have issued and opened packets.
         self.program = self.do("status")["nodes"][0]["report"]["program"]

@@ -17,12 +17,16 @@ INPUT = Path(__file__).parent / "input"
 DATA_KEY = re.compile(r"\d+|[abc]\d*|[0-9a-f]{12,}")
 #: gRPC codes for a method that does not exist: the peers port says "denied", the others "unimplemented".
 GRPC_UNKNOWN_METHOD = ("7", "12")
-#: Whether a rebalance moves anything depends on the elections before it, and the other answer is documentation.
-UNPINNED_ANSWERS = ("/v1/rebalance", "/v1/openapi.json")
+#: Whether a rebalance moves anything depends on the elections before it. The OpenAPI file is documentation.
+#: Only the office's own page reads the office's answers.
+UNPINNED_ANSWERS = ("/v1/rebalance", "/v1/openapi.json", "/office/audience/{build}", "/office/picture")
 #: Names that a run shows only by chance: they depend on elections, on timing, or on which packets were won.
 BY_CHANCE = (
     "/v1/members .leads[]",
     "/v1/packets?events=all .won",
+    "deploy activate .warnings[]",
+    "event launch .warnings[]",
+    "payout close .within_maximum.first[]",
     "payout retry .skipped[]",
     "zone undrain .left[]",
     "zone undrain .moved[]",
@@ -158,8 +162,8 @@ class Names:
 
         `values` fill the braces in paths, and `tokens` has the bearer token for each port that wants one.
         """
-        for port in ("admin", "edge", "etcd", "peers"):
-            for method in ("GET", "GRPC"):
+        for port in ("admin", "edge", "etcd", "peers", "office"):
+            for method in ("GET",) if port == "office" else ("GET", "GRPC"):
                 if is_served(self.probe(port, method, "/no.such.Service/Call", tokens)):
                     raise Failure(
                         f"the {port} port seems to serve any {method} route, so no answer is evidence"

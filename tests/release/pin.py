@@ -19,6 +19,8 @@ from names import INPUT
 
 #: Files that no start needs, and that name paths or processes of this machine.
 LEFT_OUT = re.compile(r"LOG(\.old.*)?|OPTIONS-\d+|log|pid|dev\.lock")
+#: The file in which a build lists its directories by their absolute paths.
+SWITCH_LOG = "switches.json"
 FOLDERS = ("cluster", "build", "autumn", "winter")
 FILES = (
     "autumn.hba",
@@ -43,6 +45,7 @@ def keep(event: Event, out: Path) -> None:
     kept = {
         "stopped_at": event.cluster.now(),
         "approvals": event.approvals,
+        "invitation": event.invitation,
         "sessions": event.sessions,
         "users": event.users,
         "past": {name: {"users": users} for name, users in event.past_users.items()},
@@ -54,7 +57,8 @@ def keep(event: Event, out: Path) -> None:
 def check_anonymous(file: Path, cluster: Cluster) -> None:
     """Fails if a file names a path or the host name of this machine."""
     content = file.read_bytes()
-    for path in (cluster.work, cluster.program.parent):
+    paths = [cluster.program.parent] if file.name == SWITCH_LOG else [cluster.program.parent, cluster.work]
+    for path in paths:
         if bytes(path) in content:
             raise Failure(f"{file} names the path {path}")
     if content.count(b"host.identity") != content.count(f"host.identity{HOST}".encode()):
@@ -88,7 +92,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.out.exists():
         raise Failure(f"{options.out} exists, and samples are never written again: name another folder")
-    with tempfile.TemporaryDirectory() as work:
+    # The switch log will name this folder, so it must not lie in a TMPDIR that tells of the machine.
+    with tempfile.TemporaryDirectory(prefix="sample-", dir=None if options.names_only else "/tmp") as work:
         cluster = Cluster(options.program.resolve(), Path(work).resolve())
         shutil.copytree(INPUT, cluster.work / "input")
         staged = cluster.work / "samples"
@@ -100,13 +105,17 @@ def main() -> None:
             past_events.play(event)
             event.begin()
             event.play()
+            # This follows the snapshots, so that a restored cluster has to replay the payout log.
+            past_events.pay_winter(event)
             event.stop()
             if not options.names_only:
                 keep(event, staged)
             event.do("dev up")
             tour.look_around(event)
+            tour.note_people(event)
             tour.note_edge(event)
             tour.finish(event)
+            tour.catch_up(event)
         finally:
             cluster.attempt("dev down")
         (staged / "names.txt").write_text(event.names.text())

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from cluster import wait_for
+from cluster import Answer, wait_for
 from event import BUILD, CLOSE, Event
 from names import INPUT
 
@@ -18,14 +18,36 @@ def look_around(event: Event) -> None:
     manifest = event.cluster.call(
         event.cluster.url("a1", "edge") + "/v1/resources/manifest", (), user.token
     )
+    plan = json.loads((event.cluster.work / "build/manifest.json").read_text())
     values = {
-        "build": json.loads((event.cluster.work / "build/manifest.json").read_text())["build"],
+        "build": plan["build"],
+        "edition": f"{plan['build']}.{plan['amendments'][-1]['id']}",
         "user": user.id,
         "packet": user.opened[0]["packet_id"],
         "digest": manifest.json()["files"][0]["digest"],
         "approval": event.ask("deploy close --grace 1h --yes --event gala"),
     }
-    event.names.note_routes(values, {"admin": event.token_of("bob"), "edge": user.token})
+    bob = event.token_of("bob")
+    event.names.note_routes(values, {"admin": bob, "office": bob, "edge": user.token})
+
+
+def note_people(event: Event) -> None:
+    """Notes the fields of an accepted invitation, and of a declined request."""
+
+    def post(path: str, body: dict[str, str]) -> Any:
+        def attempt() -> Answer | None:
+            answer = event.cluster.post("a1", path, "", body, "admin")
+            return answer if answer.status == 200 else None
+
+        answer = wait_for(f"{path} succeeds", attempt).json()
+        event.names.note_json(f"admin POST {path}", answer)
+        return answer
+
+    digest = event.do("person token cluster/people/cy.token")["digest"]
+    post("/v1/invitations/show", {"code": event.invitation})
+    accepted = post("/v1/invitations/accept", {"code": event.invitation, "token": digest})
+    event.do(f"decline {accepted['approval']} --reason unknown", "bob")
+    event.do("approvals", "bob")
 
 
 def note_edge(event: Event) -> None:
@@ -44,6 +66,13 @@ def note_edge(event: Event) -> None:
         event.names.note_json("edge POST /v1/shake", wait_for(f"a shake is {outcome}", shake))
 
     event.names.note_json("edge GET /v1/packets", wait_for("a list shows what was won", list_with_packet))
+    barred = event.new_user(allowance=0)
+
+    def shake_at_allowance() -> Any:
+        answer = event.cluster.post("a1", "/v1/shake", barred.token, {}).json()
+        return answer if answer and "limit" in answer else None
+
+    event.names.note_json("edge POST /v1/shake", wait_for("a shake names its limit", shake_at_allowance))
     event.do("sponsor stop 1003 --yes")
     event.do("sponsor list")
     event.do("sponsor resume 1003 --yes")
@@ -63,14 +92,26 @@ def finish(event: Event) -> None:
     if event.cluster.attempt(credit, "ada").returncode != 0:
         event.do_with_two(credit)
     event.do_with_two(f"refund run {BUILD} --yes")
-    event.do(f"reconcile run {BUILD} --statement statement.csv")
+    event.do(f"reconcile run {BUILD} --statement statement.csv --profile input/bank.toml")
+    event.names.note_keys("bank.toml", (INPUT / "bank.toml").read_text())
     event.do(f"export winners {BUILD} --out winners.csv")
     event.do(f"export statement {BUILD} --out statements")
     event.do(f"export ledger {BUILD} --out ledger.csv")
+    event.do("export tax --build autumn --month 2016-02 --out tax.csv")
     event.do_with_two(f"payout resume {BUILD} --yes")
+    event.do(f"payout close {BUILD} --maximum 100 --dry-run", "ada")
     event.do_with_two(f"reconcile run {BUILD} --follow")
     event.do("payout check --payee tester --yes")
-    # The first archive followed the close at once, and records of the event may have changed since.
-    event.do("event archive --build autumn --out autumn.hba")
     event.do_with_two("event delete --build autumn --archive autumn.hba --yes")
     event.do("event show autumn")
+
+
+def catch_up(event: Event) -> None:
+    """Replaces the cluster by the one that commands.txt has restored, and notes the account of its catching up."""
+    event.do("dev down")
+    event.cluster.env["HONGBAO_DIR"] = "restored-money"
+    event.do("dev up")
+    event.do(f"deploy push {BUILD}")
+    # Catching up waits for the opens in the queue.
+    event.do("switch set settling on --yes")
+    event.do(f"money catch-up {BUILD} --dry-run", "ada")
