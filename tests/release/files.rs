@@ -25,10 +25,19 @@ fn every_record_of_the_build_verifies() {
 
 #[test]
 fn every_record_of_the_amended_build_verifies() {
+    for release in [Release::V0_2, Release::V0_3] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let build = release.unpack("build", dir.path());
+        hongbao(&["plan", "verify", path(&build), "--full"]).says(0, &["800", "2,178.00"]);
+        hongbao(&["plan", "diff", path(&build)]).says(0, &["Cedar Tea", "400.00"]);
+    }
+}
+
+#[test]
+fn the_branded_build_states_its_terms() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let build = Release::V0_2.unpack("build", dir.path());
-    hongbao(&["plan", "verify", path(&build), "--full"]).says(0, &["800", "2,178.00"]);
-    hongbao(&["plan", "diff", path(&build)]).says(0, &["Cedar Tea", "400.00"]);
+    let build = Release::V0_3.unpack("build", dir.path());
+    hongbao(&["plan", "terms", path(&build)]).says(0, &["Sample Ltd", "Members only.", "2,178.00"]);
 }
 
 #[test]

@@ -1,19 +1,19 @@
-//! The past events of release 0.2.0: `autumn` is refunded and archived, and `winter` has orders at the bank.
+//! The past events of a release: `autumn` is refunded and archived, and `winter` is paid by a bank.
 
 use std::fs;
 
 use serde_json::{Value, json};
 use tests::{hongbao, path};
 
-use super::samples::{OldCluster, Release, fen_of, list, opened_packets};
+use super::samples::{ADMIN, EXIT_REFUSED, OldCluster, Release, fen_of, list, opened_packets, text};
 
-const RELEASE: Release = Release::V0_2;
+const RELEASES: [Release; 2] = [Release::V0_2, Release::V0_3];
 /// The columns `listed` and `status` of an exported order, before and after the bank has paid it.
 const NO_RESULT: &str = r#""new","""#;
 const PAID: &str = r#""new","paid""#;
 
-fn opened_in(event: &str) -> Vec<Value> {
-    let opened = opened_packets(&RELEASE.event()["past"][event]);
+fn opened_in(release: Release, event: &str) -> Vec<Value> {
+    let opened = opened_packets(&release.event()["past"][event]);
     assert!(!opened.is_empty(), "{event} has no winners");
     opened
 }
@@ -25,16 +25,20 @@ fn states(cluster: &OldCluster) -> Value {
 
 #[test]
 fn the_archive_is_verified_and_reconciled_without_a_cluster() {
+    RELEASES.into_iter().for_each(check_archive);
+}
+
+fn check_archive(release: Release) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let build = RELEASE.unpack("autumn", dir.path());
-    let archive = RELEASE.sample("autumn.hba");
+    let build = release.unpack("autumn", dir.path());
+    let archive = release.sample("autumn.hba");
     hongbao(&["event", "verify", path(&archive), "--key", path(&build.join("keys/sign.pub"))]).expect(0);
     let read = |command: &str, verb: &str| {
         hongbao(&[command, verb, "--build", path(&build), "--archive", path(&archive), "-o", "json"])
             .expect(0)
             .json()
     };
-    let told_fen = fen_of(&opened_in("autumn"));
+    let told_fen = fen_of(&opened_in(release, "autumn"));
     let report = read("reconcile", "run")["report"].take();
     assert_eq!(report["verdict"], "clean", "{report}");
     assert_eq!(report["totals"]["credited_fen"], told_fen);
@@ -43,9 +47,11 @@ fn the_archive_is_verified_and_reconciled_without_a_cluster() {
 
 #[test]
 fn the_exported_orders_bear_finances_signature() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let key = RELEASE.unpack("winter", dir.path()).join("keys/sign.pub");
-    hongbao(&["payout", "verify", path(&RELEASE.sample("orders.csv")), "--key", path(&key)]).expect(0);
+    for release in RELEASES {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let key = release.unpack("winter", dir.path()).join("keys/sign.pub");
+        hongbao(&["payout", "verify", path(&release.sample("orders.csv")), "--key", path(&key)]).expect(0);
+    }
 }
 
 /// Selects the back end of `winter`, which has no payers.
@@ -57,37 +63,95 @@ fn pay_by_file(settings: &mut toml::Table) {
     }
 }
 
-/// Books the bank's results, opens a late ticket, and refunds the rest.
-fn finish_winter(cluster: &OldCluster) {
-    RELEASE.unpack("winter", cluster.home());
-    let mut told = opened_in("winter");
-    let exported_fen = fen_of(&told);
-    let orders = RELEASE.read("orders.csv");
-    assert_eq!(orders.matches(NO_RESULT).count(), told.len(), "{orders}");
+/// Books an export as paid by the bank.
+fn import_as_paid(cluster: &OldCluster, orders: &str) {
     fs::write(cluster.home().join("results.csv"), orders.replace(NO_RESULT, PAID)).expect("written");
     cluster.with_two("payout import results.csv --build winter --yes");
+}
 
+/// Opens the late ticket of `winter`, and ends the grace period. Returns all that its users were told.
+fn open_late_ticket_and_close(cluster: &OldCluster) -> Vec<Value> {
+    let mut told = opened_in(cluster.release, "winter");
     let user = &cluster.event["past"]["winter"]["users"]["late"];
     told.push(cluster.open("c1", user, &user["unopened"][0]));
     cluster.json("eve", "switch set settling on --yes");
     cluster.await_settled("winter", told.len());
     cluster.with_two("deploy close --build winter --grace 0 --yes");
-    cluster.with_two("reconcile run --build winter --credit");
-    cluster.with_two("refund run --build winter --yes");
+    told
+}
+
+fn check_winter_totals(cluster: &OldCluster, credited_fen: u64, paid_fen: u64) {
     let total = cluster.json("ada", "refund show --build winter")["total"].take();
-    assert_eq!(total["credited"]["fen"], fen_of(&told));
-    assert_eq!(total["payouts"]["paid_fen"], exported_fen);
+    assert_eq!(total["credited"]["fen"], credited_fen);
+    assert_eq!(total["payouts"]["paid_fen"], paid_fen);
+}
+
+fn start(release: Release) -> OldCluster {
+    let cluster = OldCluster::start_with(release, pay_by_file);
+    assert_eq!(states(&cluster), json!([["gala", "open"], ["winter", "closed"], ["autumn", "refunded"]]));
+    release.unpack("winter", cluster.home());
+    cluster
+}
+
+fn delete_autumn(cluster: &OldCluster) {
+    cluster.release.unpack("autumn", cluster.home());
+    cluster.copy_sample("autumn.hba");
+    // This compares the archive with the cluster, row by row.
+    cluster.with_two("event delete --build autumn --archive autumn.hba --yes");
+    assert_eq!(states(cluster), json!([["gala", "open"], ["winter", "refunded"], ["autumn", "deleted"]]));
 }
 
 #[test]
 fn past_events_are_finished_with_the_releases_order_file_and_archive() {
-    let cluster = OldCluster::start_with(RELEASE, pay_by_file);
-    assert_eq!(states(&cluster), json!([["gala", "open"], ["winter", "closed"], ["autumn", "refunded"]]));
-    finish_winter(&cluster);
+    let cluster = start(Release::V0_2);
+    let exported = opened_in(cluster.release, "winter");
+    let orders = cluster.release.read("orders.csv");
+    assert_eq!(orders.matches(NO_RESULT).count(), exported.len(), "{orders}");
+    import_as_paid(&cluster, &orders);
+    let told = open_late_ticket_and_close(&cluster);
+    cluster.with_two("reconcile run --build winter --credit");
+    cluster.with_two("refund run --build winter --yes");
+    check_winter_totals(&cluster, fen_of(&told), fen_of(&exported));
+    delete_autumn(&cluster);
+}
 
-    RELEASE.unpack("autumn", cluster.home());
-    cluster.copy_sample("autumn.hba");
-    // This compares the archive with the cluster, row by row.
-    cluster.with_two("event delete --build autumn --archive autumn.hba --yes");
-    assert_eq!(states(&cluster), json!([["gala", "open"], ["winter", "refunded"], ["autumn", "deleted"]]));
+/// Checks the two orders of 0.3.0: the bank paid both, and the money of one came back.
+fn check_winter_is_corrected(cluster: &OldCluster) {
+    for (part, state, sum) in [("numbered", "paid", "paid_fen"), ("named", "refused", "owed_fen")] {
+        let user = &cluster.event["past"]["winter"]["users"][part];
+        let line = format!("payout show {} --build winter", text(&user["id"]));
+        let purse = cluster.json("eve", &line)["purses"][0].take();
+        let [order] = list(&purse["orders"]) else { panic!("not one order: {purse}") };
+        assert_eq!(order["state"], state, "{purse}");
+        assert_eq!(purse[sum], fen_of(list(&user["opened"])), "{purse}");
+    }
+}
+
+#[test]
+fn a_restored_cluster_replays_an_export_and_a_correction_from_the_payout_log() {
+    let cluster = OldCluster::restore_with(Release::V0_3, pay_by_file);
+    cluster.release.unpack("winter", cluster.home());
+    cluster.json(ADMIN, "deploy push --build winter");
+    let account = cluster.with_two("money catch-up --build winter --yes");
+    let paid = &cluster.event["past"]["winter"]["users"]["numbered"]["opened"];
+    assert_eq!(account["paid_fen"], fen_of(list(paid)), "{account}");
+    check_winter_is_corrected(&cluster);
+}
+
+/// Its steps are close, release and refund, and 0.3.0 has taken the first.
+#[test]
+fn a_half_used_agenda_allows_its_remaining_steps_and_not_the_used_one() {
+    let cluster = start(Release::V0_3);
+    check_winter_is_corrected(&cluster);
+    assert_eq!(cluster.state_of_request("half_used_agenda"), "in_use");
+    let told_fen = fen_of(&open_late_ticket_and_close(&cluster));
+    // The agenda's own close would now give users their grace period back.
+    cluster.run("ada", "deploy close --build winter --grace 10h --yes").expect(EXIT_REFUSED);
+
+    cluster.json("ada", "reconcile run --build winter --release");
+    cluster.with_two("payout export --build winter --out rest.csv --yes");
+    import_as_paid(&cluster, &fs::read_to_string(cluster.home().join("rest.csv")).expect("the export"));
+    cluster.json("ada", "refund run --build winter --yes");
+    check_winter_totals(&cluster, told_fen, told_fen);
+    delete_autumn(&cluster);
 }

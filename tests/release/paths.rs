@@ -1,23 +1,25 @@
-//! The public Rust paths that the documents and examples of release 0.2.0 show. This file only has to compile.
+//! The public Rust paths that the documents and examples of 0.2.0 and 0.3.0 show. This file only has to compile.
 //!
 //! Invariant: no path leaves this list. An item that moves is re-exported at its old path.
 
 #![allow(unused_imports, reason = "the imports are the test")]
 
 const _: () = {
-    use access::{edge, exposures, link, mirror, pacing, past, seat};
+    use access::{edge, exposures, link, mirror, pacing, past, records::update, seat};
 };
 
 const _: () = {
     use access_client::{
-        CallError::Busy, CallError::Unknown, Client, Links, Session, link::Link, wire::Shaken::Packet,
-        wire::Shaken::Page, wire::WonPacket,
+        CallError::Busy, CallError::Unknown, Client, Links, Session, link::Link, link::pb::Nothing,
+        link::pb::Page as PageMessage, wire::PacketList, wire::Shaken::Packet, wire::Shaken::Page,
+        wire::WonPacket,
     };
     let _ = Client::new;
     let _ = Client::<Links>::over;
     let _ = Client::<Links>::shake;
     let _ = Client::<Links>::open;
     let _ = Links::new;
+    let _ = Session::new;
 };
 
 const _: () = {
@@ -31,6 +33,11 @@ const _: () = {
     let _ = Cluster::voters;
     let _ = Connected::get::<()>;
     let _ = Connected::reports;
+};
+
+const _: () = {
+    use admin::{cluster::placement::Placement, error::OpError, security::journal};
+    let _ = |cause: std::io::Error, kind| OpError::from_cause(kind, cause);
 };
 
 const _: () = {
@@ -52,7 +59,10 @@ const _: () = {
 const _: () = {
     use payment::{
         books, open,
-        payout::{file, id::OrderId, mandate::Mandate, payer, provider::Provider, purse::Purse, release},
+        payout::{
+            file, id::OrderId, mandate::Grant, mandate::Mandate, payer, provider::Provider, purse::Purse,
+            purse::hold::Hold, release,
+        },
         reconcile, refund, settle, trace, winners,
     };
 };
@@ -89,7 +99,11 @@ const _: () = {
 };
 
 const _: () = {
-    use sim::{host, oracle};
+    use shell::{cluster_dir, hint, names::show, progress::Meter};
+};
+
+const _: () = {
+    use sim::{drill::Drill, host, oracle};
 };
 
 const _: () = {
@@ -101,7 +115,7 @@ const _: () = {
         id::UserId,
         journal, keys,
         manifest::Manifest,
-        money::Fen,
+        money::{Fen, yuan},
         opening::Opening,
         proof::Proof,
         record::{Kind, Record},
@@ -120,9 +134,12 @@ const _: () = {
         disk::Disk,
         event_time,
         mutant::armed,
-        net::{AppNet, Net, TcpNet, leader},
-        rights, rng, subject, wrap,
+        net::{AppNet, Net, TcpNet, WebClient, leader},
+        rights, rng, subject,
+        text::{Language, printable},
+        wrap,
     };
     let _ = <dyn Disk>::publish;
     let _ = AppNet::over;
+    let _ = Language::pick::<()>;
 };

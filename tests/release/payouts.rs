@@ -1,17 +1,23 @@
-//! Release 0.2.0 was stopped while it paid the winners of an amended event, and today's program pays the rest.
+//! A release was stopped while it paid the winners of an amended event, and today's program pays the rest.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::{NODES, within};
+use tests::{Background, NODES, within};
 
-use super::samples::{ADMIN, CLOSE, OldCluster, PATIENCE, RECONCILE, Release, fen_of, list, text};
+use super::samples::{
+    ADMIN, CLOSE, EXIT_REFUSED, EXIT_UNAVAILABLE, OldCluster, PATIENCE, RECONCILE, Release, fen_of, list,
+    opened_packets, text,
+};
 
 /// The original budget, and the amendment's deposit.
 const BUDGET_FEN: u64 = 177_800 + 40_000;
 const ADDED_SPONSOR: &str = "Cedar Tea";
+/// The command whose agenda waits for its approval in the samples of 0.3.0.
+const FINISH: &str = "event finish --build build --out closing --grace 0 --yes";
+const UNHOLD: &str = "payout unhold held --build build --reason appeal --yes";
 /// Time between `slot move` and the slot's start, which must not have passed when the command arrives.
 const NOTICE: Duration = Duration::from_secs(2);
 
@@ -35,6 +41,28 @@ fn check_order(cluster: &OldCluster, part: &str, state: &str) {
     let [order] = list(&shown["purses"][0]["orders"]) else { panic!("not one order: {shown}") };
     assert_eq!(order["state"], state, "{part}");
     assert_eq!(order["amount_fen"], fen_of(list(&user["opened"])), "{part}");
+}
+
+fn check_orders(cluster: &OldCluster) {
+    assert_eq!(payouts(cluster)["paused"]["by"], "eve");
+    check_order(cluster, "paid", "paid");
+    check_order(cluster, "refused", "refused");
+    check_order(cluster, "blocked", "open");
+    check_order(cluster, "paid_after_snapshot", "paid");
+}
+
+/// Returns what the user `held` has won.
+fn held_fen(cluster: &OldCluster) -> u64 {
+    fen_of(list(&cluster.user("held")["opened"]))
+}
+
+/// Checks that the held user has no order, and that the freed one was paid.
+fn check_holds(cluster: &OldCluster) {
+    let purse = cluster.json("eve", "payout show held --build build")["purses"][0].take();
+    assert_eq!(purse["hold"]["reason"], "review", "{purse}");
+    assert_eq!(purse["owed_fen"], held_fen(cluster));
+    assert_eq!(list(&purse["orders"]).len(), 0, "{purse}");
+    check_order(cluster, "freed", "paid");
 }
 
 fn check_storage_nodes_hold_books(cluster: &OldCluster) {
@@ -74,22 +102,38 @@ fn open_added_packets(cluster: &OldCluster, told: &mut Told) {
     }
 }
 
+/// Opens a ticket of the release and packets of the amendment; returns all that users were told.
+fn open_more(cluster: &OldCluster) -> Told {
+    let mut told = told_in(&cluster.event);
+    let user = cluster.user("lost_answer");
+    told.insert(text(&user["id"]).to_owned(), vec![cluster.open("b1", user, &user["unopened"][0])]);
+    open_added_packets(cluster, &mut told);
+    told
+}
+
 /// Closes, pays and refunds the event. Books and wallet must agree with what users were told.
 fn finish(cluster: &OldCluster, told: Told) {
-    let packets: Vec<Value> = told.values().flatten().cloned().collect();
-    let told_fen = fen_of(&packets);
+    let told_fen = total_fen(&told);
     let terms = || fs::read_to_string(cluster.home().join("build/payout.json")).expect("the signed terms");
     let signed = terms();
     cluster.json("eve", "switch set settling on --yes");
     cluster.with_two("payout resume --build build --yes");
-    cluster.await_settled("build", packets.len());
+    cluster.await_settled("build", told.values().flatten().count());
     cluster.with_two(CLOSE);
     cluster.with_two(&format!("{RECONCILE} --release"));
     cluster.json("ada", "payout retry --all --build build --yes");
     within(PATIENCE, "all is paid", || (payouts(cluster)["paid_fen"] == told_fen).then_some(()));
     cluster.with_two("refund run --build build --yes");
     assert_eq!(terms(), signed);
+    check_books(cluster, told);
+}
 
+fn total_fen(told: &Told) -> u64 {
+    told.values().map(|opened| fen_of(opened)).sum()
+}
+
+fn check_books(cluster: &OldCluster, told: Told) {
+    let told_fen = total_fen(&told);
     cluster.json(ADMIN, "dev wallet statement --out statement.csv");
     let report = cluster.json("ada", &format!("{RECONCILE} --statement statement.csv"))["report"].take();
     assert_eq!(report["verdict"], "clean", "{report}");
@@ -115,17 +159,77 @@ fn the_amended_event_ends_with_books_and_wallet_that_agree_with_what_users_were_
     let cluster = OldCluster::start(Release::V0_2);
     check_storage_nodes_hold_books(&cluster);
     check_doctor_reads_amended_build(&cluster);
-    assert_eq!(payouts(&cluster)["paused"]["by"], "eve");
-    check_order(&cluster, "paid", "paid");
-    check_order(&cluster, "refused", "refused");
-    check_order(&cluster, "blocked", "open");
-    check_order(&cluster, "paid_after_snapshot", "paid");
-
-    let mut told = told_in(&cluster.event);
-    let user = cluster.user("lost_answer");
-    told.insert(text(&user["id"]).to_owned(), vec![cluster.open("b1", user, &user["unopened"][0])]);
-    open_added_packets(&cluster, &mut told);
+    check_orders(&cluster);
+    let told = open_more(&cluster);
     finish(&cluster, told);
+}
+
+fn check_opens_wait_in_the_queue(cluster: &OldCluster) {
+    let queued = opened_packets(&cluster.event).iter().filter(|packet| packet["state"] == "queued").count();
+    assert_eq!(cluster.json("eve", "queue stats")["total"]["ready"], queued);
+}
+
+/// Pays everybody except the held user, under the agenda whose first step was the amendment.
+fn follow_without_another_approval(cluster: &OldCluster, told: &Told) {
+    assert_eq!(cluster.state_of_request("amend"), "in_use");
+    cluster.json("eve", "switch set settling on --yes");
+    cluster.with_two("payout resume --build build --yes");
+    cluster.json("ada", "payout retry --all --build build --yes");
+    let follow = || Background::start(&mut cluster.command("ada", &format!("{RECONCILE} --follow")));
+    let mut follower = follow();
+    let payable_fen = total_fen(told) - held_fen(cluster);
+    within(PATIENCE, "the follower has all paid that is not held", || {
+        if let Some(ended) = follower.0.try_wait().expect("a status") {
+            assert_ne!(ended.code(), Some(EXIT_REFUSED), "the follower asks for an approval");
+            follower = follow();
+        }
+        (payouts(cluster)["paid_fen"] == payable_fen).then_some(())
+    });
+}
+
+/// Has bob approve the waiting agenda, and finishes the event under it. The hold interrupts that.
+fn finish_under_the_waiting_agenda(cluster: &OldCluster) {
+    cluster.run("ada", FINISH).expect(EXIT_REFUSED);
+    cluster.json("bob", &format!("approve {} --yes", cluster.request("waiting_agenda")));
+    let waiting = within(PATIENCE, "the finish says what it waits for", || {
+        let ran = cluster.attempt("ada", FINISH);
+        assert_ne!(ran.code, EXIT_REFUSED, "{}", ran.err);
+        (!ran.out.is_empty()).then(|| ran.expect(EXIT_UNAVAILABLE).json()["waiting"].take())
+    });
+    assert_eq!(waiting["cause"], "held", "{waiting}");
+    assert_eq!(waiting["unpaid_fen"], held_fen(cluster));
+
+    cluster.json("ada", UNHOLD);
+    assert_eq!(cluster.json("ada", FINISH)["finished"], true);
+}
+
+#[test]
+fn the_event_of_0_3_0_ends_under_its_agendas_with_books_and_wallet_that_agree_with_what_users_were_told() {
+    let cluster = OldCluster::start(Release::V0_3);
+    check_opens_wait_in_the_queue(&cluster);
+    check_orders(&cluster);
+    check_holds(&cluster);
+    let told = open_more(&cluster);
+    follow_without_another_approval(&cluster, &told);
+    finish_under_the_waiting_agenda(&cluster);
+    check_books(&cluster, told);
+}
+
+#[test]
+fn the_money_snapshot_of_0_3_0_catches_up_with_a_later_payment_and_hold() {
+    let cluster = OldCluster::restore_with_wallet(Release::V0_3);
+    cluster.json(ADMIN, "deploy push --build build");
+    cluster.json("eve", "switch set settling on --yes");
+    check_order(&cluster, "paid_after_snapshot", "open");
+    let catch_up = "money catch-up --build build --yes";
+    let missing_holds = || cluster.json("ada", &format!("{catch_up} --dry-run"))["holds"]["held"].take();
+    assert_eq!(missing_holds(), 1);
+    cluster.with_two(catch_up);
+    assert_eq!(missing_holds(), 0);
+    check_order(&cluster, "paid_after_snapshot", "paid");
+    check_holds(&cluster);
+    cluster.json("ada", UNHOLD);
+    finish(&cluster, told_in(&cluster.event));
 }
 
 #[test]

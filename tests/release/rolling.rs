@@ -1,5 +1,6 @@
 //! A cluster of an earlier release is upgraded zone by zone while users open packets.
 
+mod approvals;
 mod crowd;
 
 use std::collections::BTreeMap;
@@ -111,17 +112,20 @@ impl Upgrade {
         self.cluster.types(RELEASE, &self.build).says(7, &["without payouts", "Upgrade them first"]);
     }
 
-    /// Checks that `status` and `doctor` tell release 0.2.0 from this program, although it misreports itself.
+    /// Checks that `status` and `doctor` tell the release from this program. 0.2.0 misreports itself.
     fn check_versions_are_named(&self) {
         let new = concat!("hongbao ", env!("CARGO_PKG_VERSION"));
-        self.cluster.run("status").says(0, &["hongbao 0.2.0", new]);
+        let old = self.from.version();
+        self.cluster.run("status").says(0, &[&format!("hongbao {old}"), new]);
         self.run_old("status").says(0, &[new]);
         let checks = self.cluster.run("doctor -o json").json()["checks"].take();
         let line = |name: &str| list(&checks).iter().find(|line| line["check"] == name).expect("a check");
-        assert!(text(&line("versions")["detail"]).contains("it runs 0.2.0"), "{checks}");
-        let older =
-            "it writes manifest 3, payout sums 1, purse 1, queue 2, sessions 2, terms 1, token 3 where";
-        assert!(text(&line("formats")["detail"]).contains(older), "{checks}");
+        assert!(text(&line("versions")["detail"]).contains(&format!("it runs {old}")), "{checks}");
+        if self.from == Release::V0_2 {
+            let older =
+                "it writes manifest 3, payout sums 1, purse 1, queue 2, sessions 2, terms 1, token 3 where";
+            assert!(text(&line("formats")["detail"]).contains(older), "{checks}");
+        }
     }
 
     fn queue_total(&self, count: &str) -> u64 {
@@ -135,20 +139,25 @@ impl Upgrade {
         BATCHES_BEGIN.iter().map(|line| logs.matches(line).count()).sum()
     }
 
-    /// Upgrades the last node while opens wait in the queue's old tables, and restarts another while both the old
-    /// and the new tables hold some.
+    /// Upgrades the last node while opens wait in the queue, and then restarts another. Before 0.3.0 they wait in
+    /// the old tables, so that restart finds some in both the old and the new ones.
     fn finish_with_backlog(&mut self, last: &str, another: &str, crowd: &Crowd) {
         self.cluster.run("switch set settling off --yes").expect(0);
         eventually("opens pile up", || (self.queue_total("ready") >= BACKLOG_MIN).then_some(()));
         let partitions = list(&self.cluster.json("queue stats")["partitions"]).len();
-        assert_eq!(self.partitions_with_batches(), 0, "{last} cannot read batches");
+        let has_old_tables = self.from != Release::V0_3;
+        if has_old_tables {
+            assert_eq!(self.partitions_with_batches(), 0, "{last} cannot read batches");
+        }
         let accepted_before = self.queue_total("accepted");
 
         self.restart(last, Version::New);
-        eventually("batches begin", || (self.partitions_with_batches() >= partitions).then_some(()));
+        if has_old_tables {
+            eventually("batches begin", || (self.partitions_with_batches() >= partitions).then_some(()));
+        }
         crowd.await_opens();
         self.restart(another, Version::New);
-        assert!(self.queue_total("acked") < accepted_before, "the old tables drained too early");
+        assert!(self.queue_total("acked") < accepted_before, "the backlog drained too early");
 
         self.cluster.run("switch set settling on --yes").expect(0);
         crowd.await_opens();
@@ -251,10 +260,9 @@ fn zones_are_upgraded_from_0_1_0_and_taken_back_in_a_running_event_without_a_fai
     upgrade.check_refund(told_fen);
 }
 
-#[test]
-#[ignore = "long: builds release 0.2.0, and restarts six zones under load"]
-fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once() {
-    let mut upgrade = Upgrade::begin(Release::V0_2);
+/// Upgrades under load while the old program's follower releases, and checks that each winner is paid once.
+fn upgrade_while_paying(from: Release) -> Upgrade {
+    let mut upgrade = Upgrade::begin(from);
     // Lost answers keep orders open, so that one version concludes what the other has sent.
     upgrade.run_old("dev wallet faults --lose-answers 20").expect(0);
     let mut follow = Command::new(&upgrade.old);
@@ -278,7 +286,19 @@ fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once()
     eventually("all is paid", || (upgrade.paid_fen() == told_fen).then_some(()));
     assert_eq!(cluster.balances(), won);
     upgrade.check_refund(told_fen);
-    upgrade.check_old_program_refuses("c1");
+    upgrade
+}
+
+#[test]
+#[ignore = "long: builds release 0.2.0, and restarts six zones under load"]
+fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once() {
+    upgrade_while_paying(Release::V0_2).check_old_program_refuses("c1");
+}
+
+#[test]
+#[ignore = "long: builds release 0.3.0, and restarts six zones under load"]
+fn zones_are_upgraded_from_0_3_0_and_taken_back_while_each_winner_is_paid_once() {
+    upgrade_while_paying(Release::V0_3);
 }
 
 #[test]

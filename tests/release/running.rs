@@ -1,7 +1,7 @@
 //! A release's cluster was stopped in mid-event, and today's program goes on with it.
 
 use serde_json::{Value, json};
-use tests::{NODES, within};
+use tests::{NODES, hongbao, path, within};
 
 use super::samples::{CLOSE, OldCluster, PATIENCE, RECONCILE, Release, fen_of, list, opened_packets, text};
 
@@ -64,15 +64,16 @@ fn the_event_of_0_1_0_ends_with_books_that_agree_with_what_users_were_told() {
     assert_eq!(report["totals"]["refunded_fen"], budget_fen - fen_of(&told));
 }
 
+fn check_opens(cluster: &OldCluster, part: &str, expected: &[&str]) {
+    let answers = open_the_rest(cluster, part);
+    assert_eq!(answers.iter().map(outcome).collect::<Vec<_>>(), expected, "{part}");
+}
+
 /// Checks that what users opened under the release counts towards their limits.
 fn check_limits(cluster: &OldCluster) {
-    let check = |part: &str, expected: &[&str]| {
-        let answers = open_the_rest(cluster, part);
-        assert_eq!(answers.iter().map(outcome).collect::<Vec<_>>(), expected, "{part}");
-    };
-    check("at_limit", &["limit_reached"]);
-    check("at_sponsor_limit", &["limit_reached", "opened"]);
-    check("below_limit", &["opened", "opened", "limit_reached"]);
+    check_opens(cluster, "at_limit", &["limit_reached"]);
+    check_opens(cluster, "at_sponsor_limit", &["limit_reached", "opened"]);
+    check_opens(cluster, "below_limit", &["opened", "opened", "limit_reached"]);
 
     // c1 was killed, and has forgotten whom it gave packets to.
     let user = cluster.user("at_limit");
@@ -114,7 +115,7 @@ fn check_shakes(cluster: &OldCluster) {
 
 /// Checks that people keep their roles, their journal and their request to close the event.
 fn check_people(cluster: &OldCluster) {
-    let request = text(&cluster.event["approvals"]["open"]);
+    let request = cluster.request("open");
     let listed = cluster.json("eve", "approvals").to_string();
     assert!(listed.contains(request), "{listed}");
     cluster.run("eve", CLOSE).expect(5);
@@ -146,23 +147,77 @@ fn check_keys_and_resources(cluster: &OldCluster) {
     }
 }
 
+/// Checks that every zone shows the event's brand and terms.
+fn check_brand(cluster: &OldCluster) {
+    for node in NODES {
+        let event = cluster.ask(node, "/v1/event", "", None);
+        assert_eq!(event["brand"]["title"], "样本红包雨", "{event}");
+        assert_eq!(event["terms"]["en"][0]["lines"][0], "Sample Ltd", "{event}");
+        let (status, logo) = cluster.call(node, "/v1/event/logo", "", None);
+        assert_eq!(status, 200);
+        assert!(logo.starts_with("<svg"), "{logo}");
+    }
+}
+
+/// Checks that opens which still wait in the queue count towards a token's allowance, and towards the default.
+fn check_allowances(cluster: &OldCluster) {
+    check_opens(cluster, "at_allowance", &["opened", "limit_reached"]);
+    check_opens(cluster, "at_default_allowance", &["limit_reached"]);
+    let token = text(&cluster.event["sessions"]["jwt_with_allowance"]);
+    assert_eq!(cluster.json("eve", &format!("session check {token}"))["allowance"], 2);
+}
+
+/// Checks that support keeps its role: it sees why a user is held, and cannot hold another.
+fn check_support(cluster: &OldCluster) {
+    cluster.run("sue", "user show held").says(0, &["review"]);
+    cluster.run("sue", "payout hold paid --build build --reason test --yes").expect(5);
+}
+
+/// Checks that the invitation makes one treasurer, once bob has approved her.
+fn check_invitation(cluster: &OldCluster) {
+    let accept = |person: &str| {
+        let file = cluster.home().join(format!("cluster/people/{person}.token"));
+        let digest = hongbao(&["person", "token", path(&file)]).expect(0).out;
+        let body = json!({ "code": cluster.event["invitation"], "token": digest.trim() });
+        cluster.post_to_admin("/v1/invitations/accept", body)
+    };
+    let (status, accepted) = accept("cy");
+    assert_eq!(status, 200, "{accepted}");
+    assert_eq!(accepted["role"], "treasurer");
+    let (status, refusal) = accept("stranger");
+    assert_eq!(status, 409, "{refusal}");
+
+    cluster.run("cy", "person list").expect(5);
+    cluster.json("bob", &format!("approve {} --yes", text(&accepted["approval"])));
+    within(PATIENCE, "cy's token works", || (cluster.run("cy", "person list").code == 0).then_some(()));
+}
+
 /// Runs the checks on one cluster, because its start takes most of the time. Those that change it come last.
-fn check_all_is_kept(release: Release) {
-    let cluster = OldCluster::start(release);
-    check_keys_and_resources(&cluster);
-    check_shakes(&cluster);
-    check_limits(&cluster);
+fn check_all_is_kept(cluster: &OldCluster) {
+    check_keys_and_resources(cluster);
+    check_shakes(cluster);
+    check_limits(cluster);
     // After the limits, because a node that has listed a user's packets issues none beyond them.
-    check_sessions(&cluster);
-    check_people(&cluster);
+    check_sessions(cluster);
+    check_people(cluster);
 }
 
 #[test]
 fn users_people_and_etcds_clients_keep_what_they_had_under_0_1_0() {
-    check_all_is_kept(Release::V0_1);
+    check_all_is_kept(&OldCluster::start(Release::V0_1));
 }
 
 #[test]
 fn users_people_and_etcds_clients_keep_what_they_had_under_0_2_0() {
-    check_all_is_kept(Release::V0_2);
+    check_all_is_kept(&OldCluster::start(Release::V0_2));
+}
+
+#[test]
+fn users_people_and_etcds_clients_keep_what_they_had_under_0_3_0() {
+    let cluster = OldCluster::start(Release::V0_3);
+    check_brand(&cluster);
+    check_allowances(&cluster);
+    check_support(&cluster);
+    check_invitation(&cluster);
+    check_all_is_kept(&cluster);
 }

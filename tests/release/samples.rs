@@ -26,8 +26,10 @@ const PORTS_PER_NODE: usize = 10;
 const PORTS: [&str; 6] = ["peers", "edge", "link", "admin", "etcd", "raft"];
 /// The embedded wallet's port follows those of the first node.
 const WALLET_PORT_OFFSET: u16 = 6;
-const EXIT_UNAVAILABLE: i32 = 6;
-const EXIT_REFUSED: i32 = 7;
+/// Place of the office's port among those of a node.
+const OFFICE_PORT_OFFSET: usize = 7;
+pub const EXIT_UNAVAILABLE: i32 = 6;
+pub const EXIT_REFUSED: i32 = 7;
 const EXIT_UNKNOWN: i32 = 12;
 const TRY_AGAIN: u16 = 503;
 
@@ -36,15 +38,17 @@ const TRY_AGAIN: u16 = 503;
 pub enum Release {
     V0_1,
     V0_2,
+    V0_3,
 }
 
 impl Release {
-    pub const ALL: [Release; 2] = [Release::V0_1, Release::V0_2];
+    pub const ALL: [Release; 3] = [Release::V0_1, Release::V0_2, Release::V0_3];
 
     pub fn version(self) -> &'static str {
         match self {
             Release::V0_1 => "0.1.0",
             Release::V0_2 => "0.2.0",
+            Release::V0_3 => "0.3.0",
         }
     }
 
@@ -156,8 +160,13 @@ impl OldCluster {
 
     /// Starts a cluster from the money snapshot a minute after the stop, with the old settings and wallet.
     pub fn restore_with_wallet(release: Release) -> OldCluster {
+        OldCluster::restore_with(release, |_| {})
+    }
+
+    /// Does the same after a change of `cluster.toml`.
+    pub fn restore_with(release: Release, change: fn(&mut toml::Table)) -> OldCluster {
         let mut cluster = OldCluster::prepare(release, STOPPED_FOR_SECONDS);
-        cluster.unpack_on_free_ports(|_| {});
+        cluster.unpack_on_free_ports(change);
         cluster.dir = "restored";
         cluster.start_from_snapshot("money", "--cluster cluster/cluster.toml");
         cluster
@@ -196,15 +205,23 @@ impl OldCluster {
             let (_, path) = url.trim_start_matches("http://").split_once('/').expect("a path");
             payout["url"] = format!("http://127.0.0.1:{}/{path}", self.base_port + WALLET_PORT_OFFSET).into();
         }
+        if let Some(office) = settings.get_mut("office") {
+            for (node, port) in office["ports"].as_table_mut().expect("ports by node") {
+                *port = u32::try_from(self.first_port(node) + OFFICE_PORT_OFFSET).expect("a port").into();
+            }
+        }
         change(&mut settings);
         fs::write(file, settings.to_string()).expect("written");
     }
 
-    fn endpoint(&self, node: &str, port: &str) -> Endpoint {
+    fn first_port(&self, node: &str) -> usize {
         let base_port = if NODES.contains(&node) { self.base_port } else { self.storage_port };
         let zone = NODES.iter().position(|first| first[..1] == node[..1]).expect("a zone");
-        let port = PORTS.iter().position(|known| *known == port).expect("a port");
-        let number = usize::from(base_port) + zone * PORTS_PER_NODE + port;
+        usize::from(base_port) + zone * PORTS_PER_NODE
+    }
+
+    fn endpoint(&self, node: &str, port: &str) -> Endpoint {
+        let number = self.first_port(node) + PORTS.iter().position(|known| *known == port).expect("a port");
         Endpoint { address: format!("127.0.0.1:{number}"), tls: Some(self.home().join("cluster/tls")) }
     }
 
@@ -229,14 +246,30 @@ impl OldCluster {
         &self.event["users"][part]
     }
 
-    pub fn attempt(&self, person: &str, line: &str) -> Ran {
+    /// Returns the id of a request for approval that the release has left.
+    pub fn request(&self, part: &str) -> &str {
+        text(&self.event["approvals"][part])
+    }
+
+    /// Returns the state of such a request.
+    pub fn state_of_request(&self, part: &str) -> Value {
+        self.json("eve", "approvals")[self.request(part)]["state"].take()
+    }
+
+    /// Prepares a person's command line.
+    pub fn command(&self, person: &str, line: &str) -> Command {
         let mut command = Command::new(program());
         command.args(line.split(' ')).args(["--dir", self.dir, "-o", "json"]).current_dir(self.home());
         command.env_remove("HONGBAO_TOKEN_FILE");
         if person != ADMIN {
             command.env("HONGBAO_TOKEN_FILE", format!("cluster/people/{person}.token"));
         }
-        run(self.clock.set(&mut command))
+        self.clock.set(&mut command);
+        command
+    }
+
+    pub fn attempt(&self, person: &str, line: &str) -> Ran {
+        run(&mut self.command(person, line))
     }
 
     /// Runs a command line as a person, again while its outcome is open.
@@ -278,8 +311,20 @@ impl OldCluster {
 
     /// Calls a node's edge until the answer is final; returns its status and body. With a body it is a POST.
     pub fn call(&self, node: &str, path: &str, token: &str, body: Option<Value>) -> (u16, String) {
-        let mut curl = self.endpoint(node, "edge").curl(path);
-        curl.arg("--header").arg(bearer(token));
+        self.call_at(&self.endpoint(node, "edge"), path, token, body)
+    }
+
+    /// Posts to a1's admin port without a token; returns status and body of the final answer.
+    pub fn post_to_admin(&self, path: &str, body: Value) -> (u16, Value) {
+        let (status, body) = self.call_at(&self.endpoint("a1", "admin"), path, "", Some(body));
+        (status, serde_json::from_str(&body).unwrap_or_else(|error| panic!("{status} {body}: {error}")))
+    }
+
+    fn call_at(&self, port: &Endpoint, path: &str, token: &str, body: Option<Value>) -> (u16, String) {
+        let mut curl = port.curl(path);
+        if !token.is_empty() {
+            curl.arg("--header").arg(bearer(token));
+        }
         if let Some(body) = body {
             curl.args(["--header", "content-type: application/json", "--data", &body.to_string()]);
         }
@@ -292,7 +337,7 @@ impl OldCluster {
         })
     }
 
-    /// Does the same for an answer in JSON; returns only that.
+    /// Calls a node's edge for an answer in JSON; returns only that.
     pub fn ask(&self, node: &str, path: &str, token: &str, body: Option<Value>) -> Value {
         let (status, body) = self.call(node, path, token, body);
         serde_json::from_str(&body).unwrap_or_else(|error| panic!("{status} {body}: {error}"))
