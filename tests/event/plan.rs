@@ -108,7 +108,7 @@ fn init_overwrites_nothing() {
 
 #[test]
 fn init_writes_nothing_among_a_clusters_secrets() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::Builder::new().prefix("gala").tempdir().expect("a directory");
     let nodes = ["--node", "a1=127.0.0.1", "--node", "b1=127.0.0.2", "--node", "c1=127.0.0.3"];
     hongbao(&[&["cluster", "init", "--dir", path(dir.path())][..], &nodes].concat()).expect(0);
     hongbao(&["plan", "init", path(dir.path())]).says(4, &["is a cluster's directory"]);

@@ -80,7 +80,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
         "warn certificates: a1: one of its certificates expires in 9 days",
         "warn certificates: your certificate expires in 9 days",
         "warn cluster.toml: a1",
-        "warn event: gala is paused",
+        r#"warn event: gala "A trial" is paused"#,
         "warn rules: switch.opens is off until `hongbao switch set opens on",
         "warn keys: revoked: 2",
         "fail treasurers",

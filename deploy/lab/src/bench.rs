@@ -57,6 +57,7 @@ use shell::options::Target;
 use shell::output::{Format, print};
 use world::text::grouped;
 
+use admin::text::title_of;
 use load::{LoadArgs, Measured, closed_loop, compare, run_id};
 use rehearsal::AnyCluster;
 
@@ -168,11 +169,12 @@ async fn connect(target: &Target) -> Result<Connected> {
 async fn refuse_event(connected: &Connected, but: Option<&str>, hint: impl Fn(&str) -> String) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let Some(Versioned { record, .. }) = records::event(&kv).await? else { return Ok(()) };
+    let title = title_of(&record);
     let event = record.event;
     let state = record.state.name();
     ErrorKind::Refused.unless(but == Some(&event), || {
         format!(
-            "event {event} is {state} on this cluster, and a benchmark would disturb it; {}",
+            "event {title} is {state} on this cluster, and a benchmark would disturb it; {}",
             hint(&event)
         )
     })

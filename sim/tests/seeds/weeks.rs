@@ -57,12 +57,12 @@ fn an_event_outlives_its_directory_a_node_and_a_zone() {
 
 #[test]
 fn a_repeated_launch_finds_the_plan_in_force() {
-    play("relaunch,amend,relaunch,lose-build,relaunch");
+    play("relaunch,amend,relaunch,lose-build,relaunch,win");
 }
 
 #[test]
 fn a_launch_moves_an_abandoned_build_aside() {
-    let summary = play("abandon,next-event");
+    let summary = play("abandon,next-event,win");
     assert_eq!(summary["faults"]["builds-moved-aside"], 1, "{summary}");
 }
 
