@@ -114,12 +114,7 @@ pub async fn take(
     }
     if request.version != record.steering.version {
         if !was_taken(&record, request) {
-            let conflict = changed_meanwhile();
-            let message = format!(
-                "{conflict} (the event has version {}, not {})",
-                record.steering.version, request.version
-            );
-            return Err(conflict.with_message(message));
+            return Err(other_version(record.steering.version, request.version));
         }
         return Ok((record, true));
     }
@@ -189,6 +184,12 @@ fn was_taken(record: &EventRecord, request: &EventRequest) -> bool {
     let later = later.and_then(|later| usize::try_from(later).ok());
     let taken = later.and_then(|later| record.steering.operations.iter().rev().nth(later));
     !request.operation.is_empty() && taken == Some(&request.operation)
+}
+
+fn other_version(has: u64, named: u64) -> OpError {
+    let conflict = changed_meanwhile();
+    let message = format!("{conflict} (the event has version {has}, not {named})");
+    conflict.with_message(message)
 }
 
 pub(crate) fn changed_meanwhile() -> OpError {
