@@ -129,6 +129,8 @@ fn a_script_gets_from_the_launch_to_the_deletion_by_fields_alone() {
     };
     let launched = desk.types(&format!("{LAUNCH} -o json")).expect(0).json();
     assert_eq!(launched["next"]["command"], "event finish");
+    let slots = desk.types("event show -o json").expect(0).json();
+    assert_eq!(launched["next"]["not_before_ms"], slots["end_ms"].as_u64().expect("an end"));
     let won = desk.win(1);
 
     let refused = desk.types("refund run --build build --yes -o json").expect(7);
@@ -148,6 +150,7 @@ fn a_script_gets_from_the_launch_to_the_deletion_by_fields_alone() {
     let shown = desk.types("event show gala -o json").expect(0).json();
     assert_eq!(shown["state"], "deleted");
     assert!(shown["next"].is_null(), "{shown}");
+    desk.types("refund run --build build --yes -o json").says(7, &[r#""reason":"event_deleted""#]);
 }
 
 #[test]

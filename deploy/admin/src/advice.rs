@@ -7,7 +7,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use ticket::control::{EventRecord, EventState};
 use ticket::id::BuildId;
+use world::UnixMs;
 
 use crate::text::{closing_name, shell_word};
 
@@ -21,6 +23,9 @@ pub struct Next {
     /// The words that follow the command, unquoted.
     #[serde(default)]
     pub arguments: Vec<String>,
+    /// The time before which the command would cut an event short.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_before_ms: Option<UnixMs>,
 }
 
 /// Declares [`Command`], so that each command's words stand once.
@@ -79,14 +84,22 @@ impl Command {
 
 impl From<Command> for Next {
     fn from(command: Command) -> Next {
-        Next { command, build: None, arguments: Vec::new() }
+        Next { command, build: None, arguments: Vec::new(), not_before_ms: None }
     }
 }
 
 impl Next {
-    /// Advises `event finish` for the event with this id.
-    pub fn finish(build: BuildId, event: &str) -> Next {
-        Command::EventFinish.of(build).with(["--out", &closing_name(event)])
+    /// Advises `event finish` for the event with this id. `slots_end` is set while the event is open or paused.
+    pub(crate) fn finish_after(slots_end: Option<UnixMs>, build: BuildId, event: &str) -> Next {
+        let finish = Command::EventFinish.of(build).with(["--out", &closing_name(event)]);
+        Next { not_before_ms: slots_end, ..finish }
+    }
+
+    /// Advises `event finish`, once the event's last slot is over.
+    pub fn finish(event: &EventRecord) -> Next {
+        let is_running = matches!(event.state, EventState::Open | EventState::Paused);
+        let slots_end = event.slots.iter().map(|slot| slot.end_ms).max();
+        Next::finish_after(slots_end.filter(|_| is_running), event.build, &event.event)
     }
 
     /// Appends arguments.

@@ -38,7 +38,8 @@ pub fn step(details: &EventDetails, wait: Option<Wait>, archive: Option<&Path>) 
             delete.with(["--archive", &archive.to_string_lossy()])
         }
         (Stage::Deleting, _, None) => delete,
-        _ => Next::finish(event.build, &id),
+        (Stage::Open | Stage::Paused, ..) => Next::finish_after(event.end_ms, event.build, &id),
+        _ => Next::finish_after(None, event.build, &id),
     })
 }
 

@@ -118,7 +118,7 @@ impl Refunded {
                     format!("event {} is {state}, not ended: {finish} ends and archives it", title_of(event));
                 let error =
                     OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build });
-                return Err(error.advising(Next::finish(build, &event.event)));
+                return Err(error.advising(Next::finish(event)));
             }
             Some(_) => {}
             None => {

@@ -150,7 +150,7 @@ pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
         );
         let reason = Reason::GracePeriod { build: event.build, until_ms: event.opens_until_ms };
         let error = OpError::new(ErrorKind::Refused, message).because(reason);
-        return Err(error.advising(Next::finish(event.build, &event.event)));
+        return Err(error.advising(Next::finish(event)));
     }
     Ok(())
 }
@@ -170,7 +170,7 @@ fn check_closed(event: &EventRecord) -> Result<()> {
         );
         return Err(OpError::new(ErrorKind::Refused, message)
             .because(Reason::EventRunning { build: event.build })
-            .advising(Next::finish(event.build, &event.event)));
+            .advising(Next::finish(event)));
     }
     Ok(())
 }

@@ -120,6 +120,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     };
     let (connected, build) = place.open()?;
     let money = Money::connect(&connected, &build).await?;
+    admin::money::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
     let connected = why.give(connected);
     if !dry_run {
         super::catch_up::if_behind(&connected, &build).await?;

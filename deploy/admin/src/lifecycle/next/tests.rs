@@ -54,6 +54,13 @@ fn an_event_is_finished_until_it_has_an_archive() {
 }
 
 #[test]
+fn an_open_event_is_not_finished_before_its_last_slot_is_over() {
+    let mut open = event(Stage::Open);
+    open.summary.end_ms = Some(LATER);
+    assert_eq!(step(&open, None, None).and_then(|next| next.not_before_ms), Some(LATER));
+}
+
+#[test]
 fn a_paused_event_with_slots_left_is_resumed() {
     let mut paused = event(Stage::Paused);
     paused.summary.end_ms = Some(LATER);

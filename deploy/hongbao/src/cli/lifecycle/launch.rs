@@ -146,7 +146,7 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     shown["dry_run"] = json!(false);
     shown["directory"] = json!(build.path.to_string_lossy());
     shown["next_command"] = json!(next);
-    let finish = Next::finish(build.manifest.build, &summary.event);
+    let finish = Next::finish(outcome.report.active()?);
     shown["next"] = json!(shell::hint::advise(finish, Some(&args.build)));
     let launched = format!(
         "{}\nBack up {} now: nobody can be paid or refunded without it.\nAfter the last slot: {next}",
