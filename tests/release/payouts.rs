@@ -169,11 +169,6 @@ fn check_opens_wait_in_the_queue(cluster: &OldCluster) {
     assert_eq!(cluster.json("eve", "queue stats")["total"]["ready"], queued);
 }
 
-/// The terms of 0.3.0 pin the wallet's address, and each test gives the wallet a free port.
-fn declare_the_wallets_new_port(cluster: &OldCluster) {
-    cluster.with_two("payout readdress --build build --yes");
-}
-
 /// Pays everybody except the held user, under the agenda whose first step was the amendment.
 fn follow_without_another_approval(cluster: &OldCluster, told: &Told) {
     assert_eq!(cluster.state_of_request("amend"), "in_use");
@@ -210,12 +205,11 @@ fn finish_under_the_waiting_agenda(cluster: &OldCluster) {
 
 #[test]
 fn the_event_of_0_3_0_ends_under_its_agendas_with_books_and_wallet_that_agree_with_what_users_were_told() {
-    let cluster = OldCluster::start(Release::V0_3);
+    let (_ports, cluster) = OldCluster::start_0_3_0_on_its_own_ports();
     check_opens_wait_in_the_queue(&cluster);
     check_orders(&cluster);
     check_holds(&cluster);
     let told = open_more(&cluster);
-    declare_the_wallets_new_port(&cluster);
     follow_without_another_approval(&cluster, &told);
     finish_under_the_waiting_agenda(&cluster);
     check_books(&cluster, told);
@@ -227,7 +221,8 @@ fn the_money_snapshot_of_0_3_0_catches_up_with_a_later_payment_and_hold() {
     cluster.json(ADMIN, "deploy push --build build");
     cluster.json("eve", "switch set settling on --yes");
     check_order(&cluster, "paid_after_snapshot", "open");
-    declare_the_wallets_new_port(&cluster);
+    // The terms pin the wallet's address, and this test has given it another port.
+    cluster.with_two("payout readdress --build build --yes");
     let catch_up = "money catch-up --build build --yes";
     let missing_holds = || cluster.json("ada", &format!("{catch_up} --dry-run"))["holds"]["held"].take();
     assert_eq!(missing_holds(), 1);

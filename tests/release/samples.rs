@@ -4,6 +4,7 @@
 //! approvals are valid whatever the date is.
 
 use std::fs;
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -24,6 +25,8 @@ pub const CLOSE: &str = "deploy close --grace 0 --yes --event gala";
 pub const RECONCILE: &str = "reconcile run --build build";
 const PORTS_PER_NODE: usize = 10;
 const PORTS: [&str; 6] = ["peers", "edge", "link", "admin", "etcd", "raft"];
+/// Above the ports that `free_base_port` gives out.
+const BASE_PORT_OF_0_3_0: u16 = 28_100;
 /// The embedded wallet's port follows those of the first node.
 const WALLET_PORT_OFFSET: u16 = 6;
 /// Place of the office's port among those of a node.
@@ -149,6 +152,19 @@ impl OldCluster {
         cluster.unpack_on_free_ports(change);
         cluster.json(ADMIN, "dev up");
         cluster
+    }
+
+    /// Starts the cluster of 0.3.0 on the ports that it had, because its waiting agenda names the wallet's address.
+    /// The socket is a lock, as in `free_base_port`, and keeps other runs of this test waiting.
+    pub fn start_0_3_0_on_its_own_ports() -> (UdpSocket, OldCluster) {
+        let lock = within(PATIENCE * 5, "the sample's ports are free", || {
+            UdpSocket::bind(("127.0.0.1", BASE_PORT_OF_0_3_0)).ok()
+        });
+        let mut cluster = OldCluster::prepare(Release::V0_3, STOPPED_FOR_SECONDS);
+        cluster.base_port = BASE_PORT_OF_0_3_0;
+        cluster.unpack_on_free_ports(|_| {});
+        cluster.json(ADMIN, "dev up");
+        (lock, cluster)
     }
 
     /// Starts a new cluster with a single treasurer from the snapshot of `kv` or `money`, five years later.
