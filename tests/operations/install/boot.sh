@@ -12,6 +12,12 @@ mount -t overlay -o "lowerdir=/,upperdir=$dir/changes,workdir=$dir/work" overlay
 mount -t proc proc "$root/proc"
 mount --rbind /dev "$root/dev"
 install -m 755 "$(dirname "$0")/systemctl" "$root/usr/bin/systemctl"
+# The test packages the development build, which may load RocksDB from a cache in root's home. Let the node's user reach it.
+folder=$(realpath "$(dirname "$0")/../../../.cache/rocksdb")
+while [ "$folder" != / ]; do
+  [ ! -d "$root$folder" ] || chmod o+x "$root$folder"
+  folder=$(dirname "$folder")
+done
 # As Debian's installer has it: a machine's own name leads to its loopback interface.
 sed "s/^[^ ]* $name[.]/127.0.1.1 $name./" /etc/hosts >"$root/etc/hosts"
 mkfifo "$root/run/service"
