@@ -3,8 +3,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # Minutes of processor time, from docs/performance.md.
-ROCKSDB_MINUTES=18
-PROGRAM_MINUTES=19
+ROCKSDB_MINUTES=19
+PROGRAM_MINUTES=25
 DEMO_MINUTES=1
 BUSY_CORES_MAX=6 # Our crates depend on each other, so further cores mostly wait.
 
