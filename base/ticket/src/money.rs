@@ -24,7 +24,7 @@ pub struct Fen(u64);
 #[error("{problem}: {hint}")]
 pub struct MoneyError {
     pub problem: String,
-    /// What to write instead.
+    /// The advice on what to write instead.
     pub hint: String,
 }
 

@@ -51,7 +51,7 @@ use crate::text::{event_title, local_time, shell_word, title_of};
 const MEASURED_WITHIN: Duration = Duration::from_secs(5);
 const ZONES_WITHIN: Duration = Duration::from_secs(3);
 
-/// What the checks compare the cluster with, and only the caller's machine knows.
+/// The facts that only the caller's machine knows, with which the checks compare the cluster.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The caller's `cluster.toml`, without the nodes that the cluster has named since.

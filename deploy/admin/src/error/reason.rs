@@ -160,7 +160,7 @@ impl Reason {
     }
 }
 
-/// What a node that does not serve waits for.
+/// The reason why a node does not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WaitReason {

@@ -18,7 +18,7 @@ use crate::peers::{certificates, permit};
 const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses \
      in cluster.toml";
 
-/// What a node waits for, for programs and for people.
+/// The wait of a node, for programs and for people.
 struct Wait {
     reason: WaitReason,
     words: String,

@@ -7,7 +7,7 @@
 
 use std::path::PathBuf;
 
-/// What was made from the budget, script and scheme that a launch is given.
+/// The edition that was made from the budget, script and scheme that a launch is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Made {
     ThisBuild,
@@ -16,7 +16,7 @@ pub(super) enum Made {
     Nothing,
 }
 
-/// What is known about the activation of a build.
+/// The known state of the activation of a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activation {
     /// Neither this cluster nor the directory has seen one.

@@ -25,7 +25,7 @@ pub(super) enum Work {
     RepairPurse,
 }
 
-/// What a run knows after it has gathered the directories.
+/// The facts of a run after it has gathered the directories.
 #[derive(Clone, Copy)]
 pub(super) struct Situation<'a> {
     pub restored: &'a Restored,
