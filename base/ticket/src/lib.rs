@@ -20,6 +20,7 @@ mod error;
 pub mod file;
 #[cfg(any(feature = "mint", feature = "open"))]
 mod ghash;
+pub mod haul;
 pub mod id;
 pub mod journal;
 mod key_format;

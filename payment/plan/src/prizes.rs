@@ -1,25 +1,23 @@
 //! Judges the size of a plan's prizes, and lists them for its terms. This module is pure.
 //!
-//! Invariants: no user can win more than [`best_haul`] says. The list adds up to what the build can hand out, and
-//! tells no random amount.
+//! Invariant: the list adds up to what the build can hand out, and tells no random amount.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use sheet::error::{Fault, Place};
 use ticket::amendment::Packets;
 use ticket::campaign::Prize;
 use ticket::code;
+use ticket::haul::{self, LEGAL_MAX, Offer};
 use ticket::manifest::Manifest;
-use ticket::money::{Fen, yuan};
+use ticket::money::{Fen, Tally, yuan};
+use ticket::user_limits::UserLimits;
 
 use crate::budget::{Batch, Budget, Findings, Split, Tier};
 use crate::error::PlanError;
 use crate::input_file::InputFile;
 use crate::script::Script;
 
-/// The largest prize of a draw in China. `docs/reference/duties.md` has the source.
-const LEGAL_MAX: Fen = Fen::new(5_000_000);
 /// Maximum number of lines in the terms. The smallest prizes share the last one.
 const LINES_MAX: usize = 50;
 
@@ -76,7 +74,7 @@ pub(crate) fn warnings(budget: &Budget, script: &Script, script_name: &str) -> V
 
 /// Warns if one user's packets can add up to more than the law allows, unless one packet is all that a user gets.
 fn large_haul(budget: &Budget, script: &Script, script_name: &str) -> Option<PlanError> {
-    let Packets { count, amount_fen } = best_haul(budget, script);
+    let Tally { count, fen: amount_fen } = best_haul(budget, script);
     if amount_fen <= LEGAL_MAX || count == 1 {
         return None;
     }
@@ -94,22 +92,13 @@ fn large_haul(budget: &Budget, script: &Script, script_name: &str) -> Option<Pla
 
 /// Returns the most uneven amounts that a batch allows: as many of its maximum as its money covers.
 fn extreme_amounts(batch: &Batch) -> Vec<Tier> {
-    let tier = |fen: u64, count: u64| Tier { face: Fen::new(fen), count };
-    let min = batch.min.get();
-    let span = batch.max.get().saturating_sub(min);
     let mut tiers = match &batch.split {
         Split::Tiers(tiers) => tiers.clone(),
-        Split::DoubleMean | Split::Lucky if span > 0 => {
-            let spare = batch.total.get().saturating_sub(min.saturating_mul(batch.count));
-            let full = (spare / span).min(batch.count);
-            let partial = u64::from(full < batch.count);
-            vec![
-                tier(min + span, full),
-                tier(min + spare % span, partial),
-                tier(min, batch.count - full - partial),
-            ]
+        Split::DoubleMean | Split::Lucky if batch.min < batch.max => {
+            let amounts = haul::extremes(Tally::new(batch.count, batch.total), batch.min, batch.max);
+            amounts.into_iter().map(|(face, count)| Tier { face, count }).collect()
         }
-        _ => vec![tier(batch.total.get() / batch.count.max(1), batch.count)],
+        _ => vec![Tier { face: Fen::new(batch.total.get() / batch.count.max(1)), count: batch.count }],
     };
     tiers.retain(|tier| tier.count > 0);
     tiers
@@ -119,31 +108,21 @@ fn largest_packet(batch: &Batch) -> Fen {
     extreme_amounts(batch).iter().map(|tier| tier.face).max().unwrap_or_default()
 }
 
-/// Returns what the luckiest user wins: the largest packets, as far as the limits allow.
-fn best_haul(budget: &Budget, script: &Script) -> Packets {
+fn best_haul(budget: &Budget, script: &Script) -> Tally {
     let event = &script.event;
     let periods = &event.period_limits;
-    let days = periods.days.iter().collect::<BTreeSet<_>>().len();
-    let over =
-        |limit: Option<u32>, times: usize| limit.map_or(u64::MAX, |limit| u64::from(limit) * times as u64);
-    let by_slot = over(periods.claims_per_slot_max, script.slots.len());
-    let by_day = over(periods.claims_per_day_max, days);
-    let allowed = u64::from(event.packets_per_user_max).min(by_slot).min(by_day);
-
+    let limits = UserLimits {
+        event: Some(event.packets_per_user_max),
+        sponsor: event.packets_per_sponsor_max,
+        slot: periods.claims_per_slot_max,
+        day: periods.claims_per_day_max,
+    };
     let mut offers = Vec::new();
     for batch in &budget.batches {
-        offers.extend(extreme_amounts(batch).into_iter().map(|tier| (batch.sponsor_id, tier)));
+        let offer = |Tier { face, count }| Offer { sponsor_id: batch.sponsor_id, face, count };
+        offers.extend(extreme_amounts(batch).into_iter().map(offer));
     }
-    offers.sort_by_key(|(_, tier)| Reverse(tier.face));
-    let mut left_by_sponsor = BTreeMap::new();
-    let mut haul = Packets::default();
-    for (sponsor, tier) in offers {
-        let left = left_by_sponsor.entry(sponsor).or_insert(over(event.packets_per_sponsor_max, 1));
-        let count = tier.count.min(*left).min(allowed - haul.count);
-        *left -= count;
-        haul = plus(haul, worth(Tier { count, ..tier }));
-    }
-    haul
+    haul::best(offers, limits, periods, script.slots.len())
 }
 
 /// Lists the packets that a build can hand out by their range of amounts, the largest first. `rows` is its budget.
