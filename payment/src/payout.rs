@@ -15,6 +15,7 @@
 pub mod file;
 pub mod log;
 pub mod mandate;
+pub mod new_credits;
 pub mod payer;
 pub mod postponement;
 pub mod provider;

@@ -2,9 +2,12 @@
 
 use kvsvr::testing::LocalKv;
 use ticket::id::UserId;
+use world::UnixMs;
 
 use super::*;
 use crate::books::BOOKS;
+use crate::keyspace;
+use crate::payout::new_credits::{self, NewCredits};
 use crate::payout::testing::{finance_key, login};
 use crate::row::RowState;
 use crate::testing::build::TestBuild;
@@ -106,4 +109,28 @@ async fn a_user_beyond_the_limits_is_left_out_unless_treasurers_accept_that() {
     assert!(matches!(prepared.obstacles[..], [Obstacle::OverLimit { .. }]), "{:?}", prepared.obstacles);
     let accepted = fixture.releaser().ignoring_limits().prepare(&fixture.kv, &fixture.rows(&greedy)).await;
     assert_eq!(accepted.expect("prepared").new.count, 19);
+}
+
+#[tokio::test]
+async fn only_a_row_of_the_same_user_and_amount_says_when_a_new_credit_was_opened() {
+    let fixture = ReleaseFixture::new();
+    let mut rows = fixture.rows(&[(1, 1), (1, 17), (2, 2)]);
+    for (row, opened_ms) in rows.iter_mut().zip([900, 500, 100]) {
+        row.opened_ms = UnixMs(opened_ms);
+        fixture.kv.overwrite(keyspace::row(row.packet), row.encode());
+    }
+    fixture.release(&[(1, 1)]).await;
+    let [known, new, foreign] =
+        [0, 1, 2].map(|at| Credit { packet: rows[at].packet, slot: rows[at].slot, amount: rows[at].amount });
+    let raised = Credit { amount: Fen::new(new.amount.get() + 1), ..new };
+    for (credits, expected) in [
+        (vec![known], NewCredits::None),
+        (vec![known, new], NewCredits::OpenedBy(UnixMs(500))),
+        (vec![known, foreign], NewCredits::Unbacked(foreign.packet)),
+        (vec![known, raised], NewCredits::Unbacked(new.packet)),
+        (vec![known, known], NewCredits::Unbacked(known.packet)),
+    ] {
+        let release = Release::sign(fixture.test.build, login(1), credits, &finance_key());
+        assert_eq!(new_credits::examine(&fixture.kv, &[release]).await, Ok(expected));
+    }
 }
