@@ -2,6 +2,7 @@
 
 mod attackers;
 mod floods;
+mod lone_treasurer;
 mod pushed_keys;
 mod roles;
 mod strangers;

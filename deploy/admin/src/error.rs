@@ -201,6 +201,11 @@ impl OpError {
         matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Unknown)
     }
 
+    /// Returns true if a node of an earlier version has rejected a request, perhaps for a field that it does not know.
+    pub(crate) fn is_unreadable_for_older_node(&self) -> bool {
+        self.kind == ErrorKind::Invalid && self.reason() == Some(&Reason::OlderNode)
+    }
+
     /// Appends advice on how to check the outcome, if it is unknown.
     pub fn if_unknown(mut self, hint: &str) -> OpError {
         if self.kind == ErrorKind::Unknown {

@@ -28,7 +28,8 @@ use crate::event::distribute::{BuildDir, PushProgress};
 use crate::event::resources::ResourceDir;
 use crate::money::Money;
 use crate::money::release::Treasury;
-use crate::security::agenda::{self, AgendaStep};
+use crate::security::agenda::{self, AgendaOptions, AgendaStep};
+use crate::security::details::Worded;
 
 pub type Pending<'a, T> = LocalBoxFuture<'a, Result<T>>;
 
@@ -54,6 +55,11 @@ pub trait Frontend: Sync {
 
     /// Describes the operator's machine, with which a launch compares the cluster.
     fn caller(&self, connected: &Connected) -> Result<Caller>;
+
+    /// Returns the planner's warnings about the files from which the plan was built, for the second treasurer.
+    fn input_warnings(&self) -> Vec<Worded> {
+        Vec::new()
+    }
 
     /// Shows the plan and the event as it `would` be, and fails unless the operator agrees.
     fn review<'a>(&'a self, run: &'a Procedure<'a>, would: &'a EventReport) -> Pending<'a, ()>;
@@ -131,13 +137,13 @@ impl Procedure<'_> {
 
     /// Obtains one approval for these steps, unless an earlier run did.
     async fn obtain_approval(&self, steps: &[AgendaStep]) -> Result<()> {
-        self.obtain_approval_with_delay(steps, 0).await
+        self.obtain_approval_with(steps, &AgendaOptions::default()).await
     }
 
-    /// Does the same, and tells the approver the delay of the steps' follower.
-    async fn obtain_approval_with_delay(&self, steps: &[AgendaStep], delay_ms: u64) -> Result<()> {
+    /// Does the same, and tells the approver these options.
+    async fn obtain_approval_with(&self, steps: &[AgendaStep], options: &AgendaOptions) -> Result<()> {
         while let Err(refusal) =
-            agenda::request(self.connected, self.build, steps, delay_ms, self.reason).await
+            agenda::request(self.connected, self.build, steps, options.clone(), self.reason).await
         {
             self.frontend.await_approval(self, refusal).await?;
         }

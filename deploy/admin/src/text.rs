@@ -58,6 +58,11 @@ pub fn local_time(at: UnixMs, timezone: &str) -> String {
     shown(at, |at| at.to_zoned(self::timezone(timezone)).strftime("%Y-%m-%d %H:%M:%S %:z").to_string())
 }
 
+/// Returns the date of an instant in this time zone; `None` if it is out of range.
+pub fn local_date(at: UnixMs, timezone: &str) -> Option<jiff::civil::Date> {
+    Some(timestamp(at)?.to_zoned(self::timezone(timezone)).date())
+}
+
 /// Formats an instant for programs: RFC 3339 in UTC, with milliseconds.
 pub fn rfc3339(at: UnixMs) -> String {
     shown(at, |at| format!("{at:.3}"))

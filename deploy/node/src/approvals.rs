@@ -4,7 +4,8 @@
 //!   the command        approve           the command again      its deed is done
 //!   ----------> waiting ------> approved ----------------> in use ---------------> spent
 //! ```
-//! Any treasurer can decline a request until it is in use, and an agenda until it is spent.
+//! Any treasurer can decline a request until it is in use, and an agenda until it is spent. A command that goes
+//! beyond the figures of a request makes a new one, and leaves that one as it is.
 //!
 //! A deed is an action that needs two treasurers. An approval cannot be spent in the same write that does the
 //! deed, and one command may reach several nodes at once. So the first use ties the approval to the version
@@ -18,6 +19,7 @@
 //! Not here: which commands are deeds, and what they name (`authority/deeds.rs`).
 
 pub(crate) mod agendas;
+mod direct;
 
 use std::collections::BTreeMap;
 
@@ -34,8 +36,11 @@ use kvsvr::api::{ControlOp, Kv};
 use serde::Serialize;
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
-use ticket::id::BuildId;
 use world::UnixMs;
+
+pub(crate) use self::direct::{
+    begin_purge, credit_of, credited_builds, end_credit, may_purge, note_purged, purge_of,
+};
 
 /// Hex digits of an id: so many that nobody finds two deeds with the same one.
 const ID_DIGITS: usize = 32;
@@ -45,6 +50,8 @@ const ATTEMPTS_MAX: u32 = 8;
 const CLEARED_MAX: usize = 16;
 /// Characters that are kept of the reason for a decline.
 const REASON_CHARS_MAX: usize = 500;
+/// Words of version 0.3.0 that are no longer true. They stay in a deed's identity, and nobody is shown them.
+pub(crate) const DELAY_REMARK: &str = " (the requester can change that delay)";
 
 /// An action that needs two treasurers.
 #[derive(Clone, Debug)]
@@ -143,9 +150,21 @@ fn newest<'r>(
     sentence: &str,
     now: UnixMs,
 ) -> Option<(&'r String, &'r Versioned<Approval>)> {
+    newest_showing(requests, asker, sentence, None, now)
+}
+
+/// Finds the newest of those that cover a command with these figures.
+fn newest_showing<'r>(
+    requests: &'r Requests,
+    asker: &str,
+    sentence: &str,
+    details: Option<&Details>,
+    now: UnixMs,
+) -> Option<(&'r String, &'r Versioned<Approval>)> {
     let current = requests.iter().filter(|(_, request)| request.record.holds(now));
     let same = current.filter(|(id, request)| **id == id_of(asker, sentence, request.record.round));
-    same.max_by_key(|(_, request)| request.record.round)
+    let showing = same.filter(|(_, request)| request.record.shows(details, now));
+    showing.max_by_key(|(_, request)| request.record.round)
 }
 
 /// Returns the version at which a person last used an approval of this deed.
@@ -180,9 +199,15 @@ fn next(request: &Approval, end: DeedEnd) -> Next {
 }
 
 /// Returns what [`take`] would do.
-pub(crate) async fn outlook(kv: &dyn Kv, asker: &str, deed: &Deed, now: UnixMs) -> Result<Next> {
+pub(crate) async fn outlook(
+    kv: &dyn Kv,
+    asker: &str,
+    deed: &Deed,
+    details: &Details,
+    now: UnixMs,
+) -> Result<Next> {
     let requests = all(kv).await?;
-    let newest = newest(&requests, asker, &deed.sentence, now);
+    let newest = newest_showing(&requests, asker, &deed.sentence, Some(details), now);
     Ok(newest.map_or(Next::AskAgain, |(_, request)| next(&request.record, deed.end)))
 }
 
@@ -212,15 +237,18 @@ pub(crate) async fn take(
     let requests = &all(kv).await?;
     let ask_in =
         |round| ask(kv, requests, deed, Approval { round, ..request(asker, deed, request_context, now) });
-    let Some((id, _)) = newest(requests, asker, &deed.sentence, now) else {
-        return Err(ask_in(0).await?);
+    let last = newest(requests, asker, &deed.sentence, now);
+    let next_round = last.map_or(0, |(_, last)| last.record.round.saturating_add(1));
+    let details = request_context.details.as_deref();
+    let Some((id, _)) = newest_showing(requests, asker, &deed.sentence, details, now) else {
+        return Err(ask_in(next_round).await?);
     };
     let decide = |seen: Option<Versioned<Approval>>| async move {
         // Only a request that has just expired is cleared away.
         let record = seen.ok_or_else(contended)?.record;
         match next(&record, deed.end) {
             Next::Wait => Err(waiting(deed, id, &record)),
-            Next::AskAgain => Err(ask_in(record.round.saturating_add(1)).await?),
+            Next::AskAgain => Err(ask_in(next_round).await?),
             Next::Continue => Ok(Update::Keep(Permit::of(id, &record))),
             Next::Begin => {
                 let permit = Permit::of(id, &record);
@@ -253,9 +281,10 @@ fn request(asker: &str, deed: &Deed, request_context: &RequestContext, now: Unix
 }
 
 fn described(deed: &Deed) -> String {
+    let sentence = deed.sentence.replace(DELAY_REMARK, "");
     match &deed.figures {
-        Some(figures) => format!("{} ({figures})", deed.sentence),
-        None => deed.sentence.clone(),
+        Some(figures) => format!("{sentence} ({figures})"),
+        None => sentence,
     }
 }
 
@@ -277,6 +306,12 @@ async fn ask(kv: &dyn Kv, requests: &Requests, deed: &Deed, request: Approval) -
     let earlier = newest(requests, &request.asked_by, &deed.sentence, request.asked_ms);
     if let Some(declined) = earlier.and_then(|(_, earlier)| earlier.record.declined.as_ref()) {
         refusal.message.push_str(&format!("\nLast time, {}", describe_decline(declined)));
+    } else if earlier
+        .is_some_and(|(_, earlier)| !earlier.record.shows(request.details.as_deref(), request.asked_ms))
+    {
+        refusal
+            .message
+            .push_str("\nThe earlier request has other times or figures: see `hongbao approvals`.");
     } else if request.round > 0 {
         refusal.message.push_str("\nThe earlier approval cannot be used again: see `hongbao approvals`.");
     }
@@ -320,6 +355,9 @@ pub(crate) fn check_approval(record: &Approval, id: &str, by: &str) -> Result<()
             "{asker} has already used the approval of {approver}. Another action needs a new request"
         )),
         ApprovalState::Declined => Some(format!("it was declined. {asker} can ask again")),
+        ApprovalState::Obsolete if record.is_overtaken() => {
+            Some("it was overtaken, because the event has changed".to_owned())
+        }
         ApprovalState::Obsolete => {
             Some(format!("an earlier version of hongbao stored it. Ask {asker} to repeat the command"))
         }
@@ -395,80 +433,16 @@ pub(crate) async fn spend(kv: &dyn Kv, id: &str) -> Result<()> {
     update(kv, id, |approval| approval.state = ApprovalState::Spent).await
 }
 
-/// Returns the approvals in use whose deeds begin with these words.
-async fn in_use(kv: &dyn Kv, beginning: &str, now: UnixMs) -> Result<BTreeMap<String, Approval>> {
-    let mut found = list(kv, now).await?;
-    found
-        .retain(|_, approval| approval.state == ApprovalState::InUse && approval.deed.starts_with(beginning));
-    Ok(found)
-}
-
-const CREDIT_OF: &str = "credit or turn down all pending packets of build ";
-
-/// Returns the prefix of every deed that credits packets of this build. Nodes of every version find a stored
-/// approval by these words, so they must not change.
-pub(crate) fn credit_of(build: BuildId) -> String {
-    format!("{CREDIT_OF}{build}")
-}
-
-/// Returns the builds for which an approved credit is under way.
-pub(crate) async fn credited_builds(kv: &dyn Kv, now: UnixMs) -> Result<Vec<BuildId>> {
-    let approvals = in_use(kv, CREDIT_OF, now).await?;
-    let build = |approval: &Approval| approval.deed[CREDIT_OF.len()..].split([',', ' ']).next()?.parse().ok();
-    Ok(approvals.values().filter_map(build).collect())
-}
-
-/// Spends the approvals under which a person has credited packets of a build.
-pub(crate) async fn end_credit(kv: &dyn Kv, asker: &str, build: BuildId, now: UnixMs) -> Result<()> {
-    for (id, approval) in in_use(kv, &credit_of(build), now).await? {
-        if approval.asked_by == asker {
-            spend(kv, &id).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns the prefix of the deed that purges the dead letters with this digest. Stored approvals are found
-/// by these words, so they must not change.
-pub(crate) fn purge_of(letters: Digest) -> String {
-    format!("purge the dead letters with digest {letters}")
-}
-
-/// Records, by partition, the numbers of the letters that the approval for this digest covers.
-pub(crate) async fn begin_purge(
-    kv: &dyn Kv,
-    digest: Digest,
-    letters: &BTreeMap<u32, Vec<u64>>,
-    now: UnixMs,
-) -> Result<()> {
-    for id in in_use(kv, &purge_of(digest), now).await?.keys() {
-        update(kv, id, |approval| approval.letters.clone_from(letters)).await?;
-    }
-    Ok(())
-}
-
-/// Returns the approval that covers a purge of these letters.
-pub(crate) async fn may_purge(
-    kv: &dyn Kv,
-    partition: u32,
-    seqs: &[u64],
-    now: UnixMs,
-) -> Result<Option<Permit>> {
-    let approvals = list(kv, now).await?;
-    let covering = approvals.iter().find(|(_, approval)| approval.covers(partition, seqs));
-    Ok(covering.and_then(|(id, approval)| Permit::of(id, approval)))
-}
-
-/// Removes purged letters from an approval, and spends it with the last one.
-pub(crate) async fn note_purged(kv: &dyn Kv, id: &str, partition: u32, seqs: &[u64]) -> Result<()> {
-    let take_off = |approval: &mut Approval| {
-        approval.letters.entry(partition).or_default().retain(|seq| !seqs.contains(seq));
-        approval.letters.retain(|_, left| !left.is_empty());
-        if approval.letters.is_empty() {
-            approval.state = ApprovalState::Spent;
-        }
+/// Ends a request whose deed can no longer be done, unless a command has begun to use it.
+pub(crate) async fn overtake(kv: &dyn Kv, id: &str) -> Result<()> {
+    let decide = |seen: Option<Versioned<Approval>>| async move {
+        let unused =
+            seen.filter(|seen| matches!(seen.record.state, ApprovalState::Waiting | ApprovalState::Approved));
+        let Some(Versioned { record, .. }) = unused else { return Ok(Update::Keep(())) };
+        let details = record.details.map(|details| Box::new(Details { is_overtaken: true, ..*details }));
+        Ok(Update::write(Approval { state: ApprovalState::Obsolete, details, ..record }, ()))
     };
-    update(kv, id, take_off).await
+    records::update(kv, &key(id), ATTEMPTS_MAX, decide, contended).await
 }
 
 #[cfg(test)]

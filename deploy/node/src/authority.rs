@@ -7,6 +7,8 @@ pub(crate) mod direct_writes;
 pub(crate) mod guard;
 pub(crate) mod invitations;
 pub mod journal;
+mod overtaken;
 pub(crate) mod people;
 pub(crate) mod proposal;
 pub(crate) mod rights;
+pub(crate) mod start;

@@ -53,7 +53,7 @@ pub(crate) async fn sentence(
 }
 
 /// Checks a request; `None` if the event is already deleted.
-async fn judge(
+pub(crate) async fn judge(
     kv: &dyn Kv,
     build: BuildId,
     request: &DeleteRequest,

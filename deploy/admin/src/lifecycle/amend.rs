@@ -14,7 +14,7 @@ use crate::event;
 use crate::event::amend::{self, AmendRequest};
 use crate::event::distribute::BuildDir;
 use crate::event::resources::ResourceDir;
-use crate::security::agenda::{self, AgendaStep, PayLimits};
+use crate::security::agenda::{self, AgendaOptions, AgendaStep, PayLimits};
 
 /// Returns the amendments of `base` that earlier runs have planned, and that can still come into force.
 pub fn planned(base: &BuildDir, report: &EventReport) -> Result<Vec<BuildDir>> {
@@ -61,7 +61,9 @@ impl<'a> Procedure<'a> {
             if is_new {
                 let would = amend::amend(self.connected, &self.amend_request(true).await?).await?;
                 self.frontend.review(&self, &would.report).await?;
-                self.obtain_approval(&self.amend_steps(base).await?).await?;
+                let shown =
+                    AgendaOptions { warnings: self.frontend.input_warnings(), ..AgendaOptions::default() };
+                self.obtain_approval_with(&self.amend_steps(base).await?, &shown).await?;
                 self.step("switching to the amendment");
             }
             let mut outcome = EventOutcome { report, changed: false, warnings: Vec::new() };

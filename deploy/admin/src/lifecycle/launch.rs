@@ -27,7 +27,7 @@ use crate::event::distribute::Schedule;
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
 use crate::money::release::delay::in_ms;
-use crate::security::agenda::{AgendaStep, PayLimits};
+use crate::security::agenda::{AgendaOptions, AgendaStep, PayLimits};
 use crate::text::event_title;
 
 /// The times at which the slots are to run.
@@ -55,7 +55,7 @@ pub struct LaunchOptions {
     pub pages: Option<ResourceDir>,
     /// True if the approval is to cover [`Procedure::follow`] too.
     pub follows: bool,
-    /// That follower's time for reviews, which the request for approval names.
+    /// That follower's time for reviews, which the approval binds.
     pub delay: Duration,
 }
 
@@ -98,7 +98,14 @@ impl<'a> Procedure<'a> {
 
             let mut steps = vec![AgendaStep::Activate { accept: options.accept.clone() }];
             steps.extend(self.follow_step(options));
-            self.obtain_approval_with_delay(&steps, in_ms(options.delay)).await?;
+            let is_as_planned = matches!(options.timing, Timing::AsPlanned);
+            let slots = if is_as_planned { None } else { Some(would.report.active()?.slots.clone()) };
+            let shown = AgendaOptions {
+                delay_ms: in_ms(options.delay),
+                slots,
+                warnings: self.frontend.input_warnings(),
+            };
+            self.obtain_approval_with(&steps, &shown).await?;
             self.check_in_place()?;
             if let Some(pages) = &options.pages {
                 pages.roll_out_at_once(self.connected).await?;
@@ -129,7 +136,8 @@ impl<'a> Procedure<'a> {
             self.roll_out_if_new(pages).await?;
         }
         if let Some(follow) = self.follow_step(options) {
-            self.obtain_approval_with_delay(&[follow], in_ms(options.delay)).await?;
+            let shown = AgendaOptions { delay_ms: in_ms(options.delay), ..AgendaOptions::default() };
+            self.obtain_approval_with(&[follow], &shown).await?;
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
     }

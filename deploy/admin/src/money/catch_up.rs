@@ -301,10 +301,18 @@ impl Run<'_> {
         let build = self.treasury.build();
         let key = self.treasury.key()?;
         let ceiling = survey.ceiling().min(build.manifest.amount_fen);
-        let what = survey.deed(self.stated, self.options.accept_loss, self.options.newest);
+        let grounds = survey.grounds(self.stated, self.options.accept_loss, self.options.newest);
         self.await_upgrade().await?;
-        let step = PayoutStep::CatchUp { terms: Box::new(signed.clone()), ceiling, what };
-        let mandate = payout::request(self.connected, self.id(), step, &self.options.reason).await?;
+        let what = grounds.deed();
+        let ask = |grounds| {
+            let step =
+                PayoutStep::CatchUp { terms: Box::new(signed.clone()), ceiling, what: what.clone(), grounds };
+            payout::request(self.connected, self.id(), step, &self.options.reason)
+        };
+        let mandate = match ask(Some(grounds)).await {
+            Err(error) if error.is_unreadable_for_older_node() => ask(None).await?,
+            answer => answer?,
+        };
         release::TermsFile::of(build).pin(signed.clone())?;
         // These packets have passed the limits before, or were paid.
         let releaser = Releaser::new(&build.manifest, key, mandate.ceiling).ignoring_limits();

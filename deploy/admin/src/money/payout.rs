@@ -77,7 +77,14 @@ pub enum PayoutStep {
     /// Asks for a grant to return what these purses owe to the sponsors.
     Lapse(Tally),
     /// Asks for a grant to bring a restored build up to date, as `what` describes. Payouts stay paused.
-    CatchUp { terms: Box<SignedTerms>, ceiling: Fen, what: String },
+    CatchUp {
+        terms: Box<SignedTerms>,
+        ceiling: Fen,
+        what: String,
+        /// The same as figures. Version 0.3.0 knows only `what`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        grounds: Option<CatchUpGrounds>,
+    },
     /// Asks for a grant to put these terms in force. Finance signs them only once it has the grant.
     Revise(Box<Terms>),
     /// Puts the terms in force that the caller's grant names, and ends the grant.
@@ -88,6 +95,23 @@ pub enum PayoutStep {
     Pause,
     /// Lets payments go on.
     Resume,
+}
+
+/// The records from which a treasurer's machine catches up, and what she accepts.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CatchUpGrounds {
+    /// The total of the payout log.
+    pub logged_fen: Fen,
+    /// The open of the log's last packet; `None` without a log.
+    pub newest_ms: Option<UnixMs>,
+    /// The last export that the log has.
+    pub exported_ms: Option<UnixMs>,
+    /// The users and the money in the back end's statement.
+    pub stated: Option<Tally>,
+    /// True if she vouches that no later plan was in force.
+    pub is_vouched: bool,
+    pub accepts_loss: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

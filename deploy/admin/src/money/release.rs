@@ -218,6 +218,7 @@ impl Treasury {
                 return Ok(ReleaseOutcome::default());
             }
             self.money.check_reviewed(connected, options.delay).await?;
+            self.money.shorten_delay_if_enforced(connected, options.delay, &options.reason).await?;
             // Forged rows may name any amount.
             let opened = Fen::new(totals.credited_fen.saturating_add(totals.pending_fen));
             let ceiling = opened.min(self.build.manifest.amount_fen);
@@ -271,10 +272,11 @@ impl Treasury {
             let collector = Collector::open(connected, self.kv(), &self.build)?;
             let accept = gate::findings_to_follow(&accept, ceiling);
             let request = Request { terms, ceiling, until: Some(until), accept };
-            self.obtain_grant(connected, request, &options.reason).await?;
-            if options.delay.is_some() {
+            // First, so that the second treasurer sees it. After a restore, only the build directory may have it.
+            if options.delay.is_some() || connected.cluster.treasurers > 1 {
                 self.money.remember_delay(connected, delay, &options.reason).await?;
             }
+            self.obtain_grant(connected, request, &options.reason).await?;
 
             let mut follow_loop =
                 FollowLoop::new(follower, &collector, &self.build, &*sources.clock, &limits);

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize, Serializer};
 use ticket::money::Fen;
 
-use crate::error::{ErrorKind, Reason, Result};
+use crate::error::Result;
 use crate::older;
 
 /// The `accept` of a credit or a release.
@@ -58,7 +58,7 @@ impl Accepted {
     /// Sends a request with this. If an older node cannot read the fields, sends it again with lines.
     pub async fn send<T, F: Future<Output = Result<T>>>(self, request: impl Fn(Accepted) -> F) -> Result<T> {
         match request(self.clone()).await {
-            Err(error) if error.kind == ErrorKind::Invalid && error.reason() == Some(&Reason::OlderNode) => {
+            Err(error) if error.is_unreadable_for_older_node() => {
                 request(Accepted { form: Form::Lines, ..self }).await
             }
             answer => answer,

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use ticket::amendment::{AmendmentId, Edition};
+use ticket::control::SlotWindow;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::money::Fen;
@@ -18,6 +19,7 @@ use crate::api::Accept;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
+use crate::security::details::Worded;
 
 /// The bounds of an agenda's releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,9 +83,15 @@ pub struct AgendaRequest {
     pub name: String,
     #[serde(default)]
     pub reason: String,
-    /// Time for which the follower is to keep each packet for a review. The approver reads it; no node enforces it.
+    /// The least time between a packet's open and its release. With 0, the build's delay stays as it is.
     #[serde(default)]
     pub delay_ms: u64,
+    /// The times at which the slots are to run, unless they are the plan's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slots: Option<Vec<SlotWindow>>,
+    /// Warnings about the files from which the plan was built.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Worded>,
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -100,6 +108,8 @@ impl AgendaRequest {
             name: dir.name(),
             reason: String::new(),
             delay_ms: 0,
+            slots: None,
+            warnings: Vec::new(),
             dry_run: false,
         }
     }
@@ -108,11 +118,32 @@ impl AgendaRequest {
         Edition { build: self.build, amendment: self.amendment }
     }
 
+    /// Returns the delay that the request sets for its follower, if any.
+    pub fn follower_delay_ms(&self) -> Option<u64> {
+        let follows = self.steps.iter().any(|step| matches!(step, AgendaStep::Follow(_)));
+        (follows && self.delay_ms > 0).then_some(self.delay_ms)
+    }
+
     /// Returns true if the steps may go ahead.
     async fn send(&self, connected: &Connected) -> Result<bool> {
         let hint = "repeat the command, which is safe";
-        connected.command(|_| false, "/v1/agendas", (self, self.dry_run), hint).await
+        match connected.command(|_| false, "/v1/agendas", (self, self.dry_run), hint).await {
+            // Version 0.3.0 knows neither field.
+            Err(error) if error.is_unreadable_for_older_node() => {
+                let older = AgendaRequest { slots: None, warnings: Vec::new(), ..self.clone() };
+                connected.command(|_| false, "/v1/agendas", (&older, self.dry_run), hint).await
+            }
+            answer => answer,
+        }
     }
+}
+
+/// The parts of a request that its steps and its plan do not determine. See [`AgendaRequest`] for each.
+#[derive(Clone, Debug, Default)]
+pub struct AgendaOptions {
+    pub delay_ms: u64,
+    pub slots: Option<Vec<SlotWindow>>,
+    pub warnings: Vec<Worded>,
 }
 
 /// An agenda as its approval stores it.
@@ -142,10 +173,17 @@ pub async fn request(
     connected: &Connected,
     build: &BuildDir,
     steps: &[AgendaStep],
-    delay_ms: u64,
+    options: AgendaOptions,
     reason: &str,
 ) -> Result<()> {
-    let request = AgendaRequest { reason: reason.to_owned(), delay_ms, ..AgendaRequest::new(build, steps) };
+    let AgendaOptions { delay_ms, slots, warnings } = options;
+    let request = AgendaRequest {
+        reason: reason.to_owned(),
+        delay_ms,
+        slots,
+        warnings,
+        ..AgendaRequest::new(build, steps)
+    };
     match request.send(connected).await {
         Err(error) if is_from_older_node(&error) => {
             tracing::warn!("a node runs an earlier version, so each step may need its own approval");

@@ -51,7 +51,7 @@ pub fn awaited(error: &OpError) -> Option<&str> {
 }
 
 /// Waits until a request is approved, and returns the approver. It waits out failures of the cluster. `Refused`
-/// if the request is declined or expires.
+/// if the request is declined or overtaken, or expires.
 pub async fn wait(connected: &Connected, id: &str) -> Result<String> {
     let mut poll = Poll::endless();
     loop {
@@ -71,6 +71,10 @@ pub async fn wait(connected: &Connected, id: &str) -> Result<String> {
 }
 
 fn approver(request: Option<&Approval>) -> Result<Option<String>> {
+    if request.is_some_and(Approval::is_overtaken) {
+        let message = "the request was overtaken, because the event has changed: see `hongbao event show`";
+        return Err(OpError::new(ErrorKind::Refused, message).because(Reason::RequestExpired));
+    }
     let request = request.filter(|request| request.state != ApprovalState::Obsolete);
     let Some(request) = request else {
         let message = "the request has expired: repeat the command to ask again";

@@ -76,7 +76,7 @@ pub enum ApprovalState {
     InUse,
     Spent,
     Declined,
-    /// Stored by version 0.1.0, which does not record whether an approval was used. It allows nothing.
+    /// It allows nothing: it was overtaken, or stored by version 0.1.0, which does not record whether it was used.
     #[default]
     Obsolete,
 }
@@ -154,6 +154,16 @@ impl Approval {
         }
     }
 
+    pub fn is_overtaken(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_overtaken)
+    }
+
+    /// Returns true unless a command with these figures goes beyond what the request has shown.
+    pub fn shows(&self, asked: Option<&Details>, now: UnixMs) -> bool {
+        // Version 0.2.0 stores no figures.
+        self.details.as_deref().zip(asked).is_none_or(|(shown, asked)| shown.covers(asked, now))
+    }
+
     /// Puts the name of the request's event into its `sentence`, which has only ids because it must not change.
     pub fn with_event_name(&self, sentence: &str) -> String {
         let event = self.details.as_ref().and_then(|details| details.event.as_ref());
@@ -178,7 +188,13 @@ pub enum MoneyStep {
     /// Outcome of a refund.
     Refunded(End),
     /// Packets are to wait this long between their open and their release. The latest `set_ms` counts.
-    Delay { set_ms: UnixMs, delay_ms: u64 },
+    Delay {
+        set_ms: UnixMs,
+        delay_ms: u64,
+        /// Revision that the delay's record must have; 0 if there must be none. Without it, any matches.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        revision: Option<i64>,
+    },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

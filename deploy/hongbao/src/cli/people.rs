@@ -261,6 +261,20 @@ fn shown_deed(request: &Approval) -> String {
     printable(&if has_details { request.with_event_name(&request.deed) } else { names::show(&request.deed) })
 }
 
+fn shown_state(request: &Approval) -> String {
+    match &request.declined {
+        Some(declined) => format!("declined by {}", declined.by),
+        None if request.is_overtaken() => "overtaken".to_owned(),
+        None => request.state.to_string(),
+    }
+}
+
+/// Returns a request's figures, as the office shows them, each on a new line.
+fn shown_figures(request: &Approval) -> String {
+    let figures = request.details.as_ref().map(|details| details.describe()).unwrap_or_default();
+    figures.lines().flat_map(|line| ["\n", line]).collect()
+}
+
 pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let asked = list(&connected).await?;
@@ -271,10 +285,7 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
         let rows = oldest_first.into_iter().map(|(id, request)| {
             [
                 id.clone(),
-                request
-                    .declined
-                    .as_ref()
-                    .map_or(request.state.to_string(), |declined| format!("declined by {}", declined.by)),
+                shown_state(request),
                 request.asked_by.clone(),
                 format.time(request.asked_ms, &timezone),
                 request.approved_by.clone().unwrap_or_default(),
@@ -296,12 +307,17 @@ pub(super) async fn approve(
     let (id, asked) = find(list(&connected).await?, &id)?;
     if dry_run {
         node::dry_run::check_approval(&connected, &id, &asked).await?;
-        let text = format!("would approve the request of {} to {}", asked.asked_by, shown_deed(&asked));
+        let text = format!(
+            "would approve the request of {} to {}{}",
+            asked.asked_by,
+            shown_deed(&asked),
+            shown_figures(&asked)
+        );
         return dry_run::report(format, &asked, &text);
     }
+    let Approval { reason, asked_by, .. } = &asked;
+    eprintln!("{asked_by} asks to {}{}", shown_deed(&asked), shown_figures(&asked));
     if !yes {
-        let Approval { reason, asked_by, .. } = &asked;
-        eprintln!("{asked_by} asks to {}", shown_deed(&asked));
         eprintln!("reason: {}", if reason.is_empty() { "none given".to_owned() } else { printable(reason) });
         if let Ok((event, _)) = admin::event::active(&connected).await {
             eprintln!("{}", standing(&connected, &event).await?);

@@ -19,6 +19,7 @@ const COMMANDS: &[&str] = &[
     "deploy amend",
     "deploy close",
     "resume",
+    "slot move",
     "reconcile run",
     "refund run",
     "payout resume",

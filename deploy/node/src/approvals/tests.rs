@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use kvsvr::testing::{Injector, LocalKv};
+use ticket::id::BuildId;
 
 use super::*;
 

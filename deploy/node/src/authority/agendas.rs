@@ -15,7 +15,9 @@ use access::records;
 use admin::api::Step;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::amend::AmendRequest;
+use admin::money::release::delay;
 use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep, PayLimits};
+use admin::security::details::Details;
 use admin::security::people::{ApprovalState, LONG_APPROVAL_FOR};
 use admin::text::{local_time, span};
 use kvsvr::api::Kv;
@@ -29,9 +31,10 @@ use ticket::money::Fen;
 use world::UnixMs;
 
 use self::cover::Attempt;
-use crate::approvals::{self, Deed, DeedEnd, Next, Permit, RequestContext};
+use crate::approvals::{self, DELAY_REMARK, Deed, DeedEnd, Next, Permit, RequestContext};
 use crate::authority::deeds::{Judge, event_sentence};
 use crate::authority::proposal::Proposal;
+use crate::authority::start;
 use crate::payouts::rules::Asker;
 use crate::span::check_span;
 
@@ -45,13 +48,21 @@ struct Begun {
     asked_by: String,
     asked_ms: UnixMs,
     agenda: Agenda,
+    /// The figures that its approver saw.
+    shown: Option<Box<Details>>,
 }
 
 async fn begun(kv: &dyn Kv, now: UnixMs) -> Result<Vec<Begun>> {
     let requests = approvals::list(kv, now).await?.into_iter();
     let in_use = requests.filter(|(_, request)| request.state == ApprovalState::InUse);
     let agendas = in_use.filter_map(|(id, request)| {
-        Some(Begun { id, asked_by: request.asked_by, asked_ms: request.asked_ms, agenda: *request.agenda? })
+        Some(Begun {
+            id,
+            asked_by: request.asked_by,
+            asked_ms: request.asked_ms,
+            agenda: *request.agenda?,
+            shown: request.details,
+        })
     });
     Ok(agendas.collect())
 }
@@ -104,26 +115,46 @@ impl Judge<'_> {
     /// Starts using the deed's own approval, or else an agenda that covers it. `Refused`, with the id to approve,
     /// if there is neither.
     pub(super) async fn permit(&self, proposal: &Proposal, deed: &Deed, reason: &str) -> Result<Permit> {
-        let next = approvals::outlook(self.kv, self.asker, deed, self.now).await?;
-        if matches!(next, Next::Wait | Next::AskAgain)
-            && let Some(permit) = Box::pin(self.use_agenda(proposal, deed)).await?
-        {
-            return Ok(permit);
-        }
-        let mut request_context = RequestContext { reason: reason.to_owned(), ..RequestContext::default() };
+        let mut agenda = None;
         if let Proposal::Agenda(request) = proposal {
             let drafted = Box::pin(self.agenda(request)).await?;
             let same = drafted.filter(|(drafted, _)| drafted.sentence == deed.sentence);
-            request_context.agenda = same.map(|(_, agenda)| Box::new(agenda));
+            agenda = same.map(|(_, agenda)| Box::new(agenda));
         }
-        if next == Next::AskAgain {
-            let details = Box::pin(self.details(proposal, request_context.agenda.as_deref())).await?;
-            request_context.details = Some(Box::new(details));
+        let details = Box::new(Box::pin(self.details(proposal, agenda.as_deref())).await?);
+        let next = approvals::outlook(self.kv, self.asker, deed, &details, self.now).await?;
+        let permit = match next {
+            Next::Wait | Next::AskAgain => Box::pin(self.use_agenda(proposal, deed, &details)).await?,
+            Next::Begin | Next::Continue => None,
+        };
+        // Before the agenda is in use, because from then on nobody has to send this request again.
+        if let Proposal::Agenda(request) = proposal
+            && next == Next::Begin
+            && let Some(delay_ms) = request.follower_delay_ms()
+        {
+            delay::impose(self.kv, request.build, delay_ms, self.now).await?;
         }
-        approvals::take(self.kv, self.asker, deed, &request_context, self.now).await
+        let start = details.start().filter(|_| agenda.is_none());
+        let context =
+            RequestContext { reason: reason.to_owned(), details: Some(details), agenda, invited: None };
+        let permit = match permit {
+            Some(permit) => permit,
+            None => approvals::take(self.kv, self.asker, deed, &context, self.now).await?,
+        };
+        if let Some(start_ms) = start
+            && let Some(build) = proposal.build(self.kv).await?
+        {
+            start::record(self.kv, build, start_ms).await?;
+        }
+        Ok(permit)
     }
 
-    async fn use_agenda(&self, proposal: &Proposal, deed: &Deed) -> Result<Option<Permit>> {
+    async fn use_agenda(
+        &self,
+        proposal: &Proposal,
+        deed: &Deed,
+        details: &Details,
+    ) -> Result<Option<Permit>> {
         let Some(build) = proposal.build(self.kv).await? else { return Ok(None) };
         let agendas = self.own_agendas(build).await?;
         if agendas.is_empty() {
@@ -133,9 +164,10 @@ impl Judge<'_> {
         let edition = event.as_ref().map_or(build.into(), EventRecord::edition);
         let budget = (self.builds.worth)(edition, None)?.fen;
         let terms = self.terms(build).await?;
-        let attempt = Attempt { proposal, sentence: &deed.sentence, event, terms, budget, now: self.now };
-        for Begun { id, asked_ms, agenda, .. } in agendas {
-            if attempt.is_covered(&agenda, asked_ms.plus(LONG_APPROVAL_FOR))
+        let attempt =
+            Attempt { proposal, sentence: &deed.sentence, details, event, terms, budget, now: self.now };
+        for Begun { id, asked_ms, agenda, shown, .. } in agendas {
+            if attempt.is_covered(&agenda, shown.as_deref(), asked_ms.plus(LONG_APPROVAL_FOR))
                 && let Some(permit) = approvals::agendas::take_step(self.kv, &id, deed, self.now).await?
             {
                 return Ok(Some(permit));
@@ -165,6 +197,7 @@ impl Judge<'_> {
     /// Returns the steps that a second treasurer has to approve: none if an agenda in use has all that remain.
     pub(super) async fn unapproved(&self, request: &AgendaRequest) -> Result<Vec<AgendaStep>> {
         check_steps(&request.steps)?;
+        delay::check(request.delay_ms)?;
         let event = records::event_of(self.kv, request.build).await?.map(|event| event.record);
         let steps = remaining(&request.steps, request.manifest, event.as_ref());
         let has_all = |Begun { agenda, .. }: &Begun| {
@@ -285,10 +318,7 @@ impl Judge<'_> {
                     agenda.switch.clone().context(ErrorKind::Conflict, moved_on)?
                 }
                 AgendaStep::Follow(limits) if delay_ms > 0 => {
-                    let when = format!(
-                        "each packet {} after its open (the requester can change that delay)",
-                        span(delay_ms)
-                    );
+                    let when = format!("each packet {} after its open{DELAY_REMARK}", span(delay_ms));
                     paying(&when, limits)?
                 }
                 AgendaStep::Follow(limits) => paying("packets as they are opened", limits)?,

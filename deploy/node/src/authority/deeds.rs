@@ -1,7 +1,7 @@
 //! The commands that need two treasurers ("deeds"), and what each acts on.
 //!
-//! To add one, give it a variant of [`Proposal`], an arm in `recognise` and one in [`Judge::judge`]. Its
-//! endpoint must write only if the record still has the version that the request names.
+//! To add one, give it a variant of [`Proposal`], an arm in `recognise` and one in [`Judge::judge`], and its
+//! figures in `details.rs`. Its endpoint must write only if the record still has the version that the request names.
 //!
 //! Invariants: a deed's sentence names everything that it acts on. A request proceeds without an approval
 //! only if it cannot change anything: it names an outdated version, or asks for what is already so. That lets
@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use access::records;
+use access::records::{self, Versioned};
 use admin::api::{Accept, EventRequest, KeysRequest, Letters, Stake, Step};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::amend::{AmendRequest, ReinstateRequest, words};
@@ -23,7 +23,7 @@ use admin::security::accepted::Accepted;
 use admin::security::journal::Outcome;
 use admin::security::keys;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
-use admin::text::span;
+use admin::text::{local_time, rfc3339, span};
 use axum::body::Bytes;
 use kvsvr::api::Kv;
 use payment::ledger::AccountKind;
@@ -44,6 +44,7 @@ use world::subject::Subject;
 use crate::approvals::{self, Deed, DeedEnd};
 use crate::authority::people;
 use crate::authority::proposal::Proposal;
+use crate::authority::start::EarlyStart;
 use crate::deletion;
 use crate::event::{record, succession};
 use crate::logins::sessions;
@@ -99,6 +100,10 @@ impl Judge<'_> {
     pub async fn judge(&self, proposal: Proposal) -> Result<Verdict> {
         let deed = match proposal {
             Proposal::Event(request) => return self.change_event(request).await,
+            Proposal::StartEarly(early) => return start_early(*early),
+            Proposal::Delay { build, set_ms, delay_ms } => {
+                return self.change_delay(build, set_ms, delay_ms).await;
+            }
             Proposal::ActivateKeys(build, request) => return self.activate_keys(build, request).await,
             Proposal::AddTreasurer(request) => return self.add_treasurer(request).await,
             Proposal::Payout(request) => return self.change_payouts(request).await,
@@ -281,6 +286,24 @@ impl Judge<'_> {
         Ok(Verdict { deed, request: Some(json_body(&request)?) })
     }
 
+    /// Judges a new time for reviews. One treasurer can lengthen it.
+    async fn change_delay(&self, build: BuildId, set_ms: UnixMs, delay_ms: u64) -> Result<Verdict> {
+        let Versioned { record: before_ms, revision } = delay::in_cluster(self.kv, build).await?;
+        let deed = (delay_ms < before_ms).then(|| Deed {
+            sentence: format!(
+                "shorten the time for reviews of build {build} from {} to {}",
+                span(before_ms),
+                span(delay_ms)
+            ),
+            figures: None,
+            end: DeedEnd::Write { version: revision },
+        });
+        let step = MoneyStep::Delay { set_ms, delay_ms, revision: Some(revision) };
+        // The guard has read the reason already.
+        let request = MoneyRequest { build, step, reason: String::new() };
+        Ok(Verdict { deed, request: Some(json_body(&request)?) })
+    }
+
     async fn add_session_key(&self, id: &str, key: &SessionKey, seen: i64) -> Result<Option<Deed>> {
         let sessions = sessions::report(self.kv).await?;
         if !is_current(seen, sessions.revision)? || sessions.record.keys.get(id) == Some(key) {
@@ -331,8 +354,26 @@ impl Judge<'_> {
     }
 }
 
+/// Judges an early start. Its time is a figure that the approval binds, because a repeated command may name a later one.
+fn start_early(early: EarlyStart) -> Result<Verdict> {
+    let EarlyStart { mut request, event, slot, start_ms, approved_ms } = early;
+    let build = *request.build.get_or_insert(event.build);
+    let is_current =
+        request.event == event.event && build == event.build && request.version == event.steering.version;
+    let deed = is_current.then(|| Deed {
+        sentence: format!(
+            "begin event {} (build {build}) with slot {slot}, before its approved start of {}",
+            event.event,
+            rfc3339(approved_ms)
+        ),
+        figures: Some(format!("at {} or later", local_time(start_ms, &event.timezone))),
+        end: DeedEnd::Write { version: request.version.cast_signed() },
+    });
+    Ok(Verdict { deed, request: Some(json_body(&request)?) })
+}
+
 /// Returns what an amendment changes, or what taking it back does.
-pub(super) fn changes_of(manifest: &Manifest, undo: bool) -> Option<Changes> {
+fn changes_of(manifest: &Manifest, undo: bool) -> Option<Changes> {
     let changes = &manifest.amendment()?.changes;
     Some(if undo { changes.reversed() } else { changes.clone() })
 }
@@ -381,7 +422,9 @@ pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now:
         MoneyStep::Credited(end) if end.outcome == Outcome::Done => {
             approvals::end_credit(kv, by, request.build, now).await
         }
-        MoneyStep::Delay { set_ms, delay_ms } => delay::store(kv, request.build, *set_ms, *delay_ms).await,
+        MoneyStep::Delay { set_ms, delay_ms, revision } => {
+            delay::store(kv, request.build, *set_ms, *delay_ms, *revision).await
+        }
         _ => Ok(()),
     }
 }

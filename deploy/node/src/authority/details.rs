@@ -2,34 +2,43 @@
 //!
 //! Invariant: a figure counts as checked only if this node has read it from a signed manifest or the books, or if
 //! the cluster holds the requester to it.
+//!
+//! Not here: how an approval binds its figures (`admin::security::details`).
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+mod changes;
+mod payouts;
+mod plan;
+mod trust;
+mod warnings;
+
+use std::collections::BTreeSet;
 
 use access::records;
-use admin::api::{Accept, Stake, Step};
+use admin::api::{Accept, KeysRequest, Stake, Step};
 use admin::error::Result;
-use admin::money::payout::PayoutStep;
-use admin::security::accepted::Accepted;
-use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep, PayLimits};
+use admin::event::amend::ReinstateRequest;
+use admin::money::deletion::{DAILY_LIMIT, Deletable, DeleteRequest};
+use admin::money::release::delay;
+use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep};
 use admin::security::details::{
-    Details, EventName, Figure, FigureName as Name, SponsorSum, StepDetails, StepKind as Kind, Worded,
+    Details, EventName, Figure, FigureName as Name, StepDetails, StepKind as Kind, Worded,
 };
-use admin::security::invitations::check_code;
-use admin::security::people::PersonRequest;
-use payment::payout::mandate::Terms;
+use admin::security::keys;
+use payment::archive::balances::Balances;
+use payment::payout::mandate::{Mandate, mandate_key};
 use payment::reconcile::follow::explained_max;
-use ticket::amendment::Changes;
-use ticket::control::{EventRecord, EventState};
+use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::edition::Edition;
 use ticket::id::BuildId;
-use ticket::manifest::Manifest;
-use ticket::money::{Fen, Tally};
-use world::text::Language;
+use ticket::money::Fen;
+use world::UnixMs;
 
-use crate::authority::deeds::{Judge, changes_of};
+use self::plan::Plan;
+pub(super) use self::trust::treasurer;
+use crate::authority::deeds::Judge;
 use crate::authority::proposal::Proposal;
-use crate::span::DAY_MS;
+use crate::deletion;
+use crate::event::amend::switch;
 
 /// Entries that each list keeps. Requests are stored in the system group.
 const LIST_MAX: usize = 100;
@@ -40,15 +49,17 @@ const TEXT_CHARS_MAX: usize = 500;
 #[derive(Default)]
 struct Facts {
     event: Option<EventRecord>,
-    /// Of the edition that the request names, or else of the one in force.
-    manifest: Option<Manifest>,
-    budget_in_force: Option<Stake>,
-    /// The budget once the request is carried out.
-    budget: Option<Stake>,
+    /// The edition that is in force once the request is carried out.
+    plan: Option<Plan>,
+    /// The edition that it replaces, if that is another.
+    replaced: Option<Plan>,
     unopened: Option<Fen>,
-    terms: Option<Terms>,
+    mandate: Option<Mandate>,
+    /// The time for reviews that is in force.
+    delay_ms: u64,
     /// Name of the active event, if it is closed.
     closed: Option<String>,
+    now: UnixMs,
 }
 
 impl Judge<'_> {
@@ -62,19 +73,28 @@ impl Judge<'_> {
             (Proposal::Agenda(request), Some(agenda)) => {
                 agenda.steps.iter().map(|step| facts.agenda_step(step, agenda, request)).collect()
             }
-            _ => vec![facts.step(proposal)],
+            _ => vec![self.step(proposal, &facts).await?],
         };
-        let mut details = Details { event: facts.event_name(proposal), steps, ..Details::default() };
-        let Some(manifest) = &facts.manifest else { return Ok(details) };
-        details.sponsors = sponsors(manifest);
+        let base = facts.event.as_ref().map(|event| event.manifest);
+        let mut details = Details { event: facts.event_name(proposal), base, ..Details::new(steps) };
+        let Some(plan) = &facts.plan else { return Ok(details) };
+        details.sponsors = plan.sponsors();
         details.more_sponsors = cut(&mut details.sponsors);
-        let changes = match details.steps.first().map(|step| step.kind) {
-            Some(Kind::Amend) => changes_of(manifest, false),
-            Some(Kind::UndoAmendment) => changes_of(manifest, true),
-            _ => None,
-        };
-        if let Some(changes) = changes {
-            add_changes(&mut details, changes);
+        let kind = details.steps.first().map(|step| step.kind);
+        if !matches!(kind, Some(Kind::Activate | Kind::Amend | Kind::UndoAmendment | Kind::Reinstate)) {
+            return Ok(details);
+        }
+        details.plan = Some(Box::new(plan.tables()));
+        let mut warnings = Vec::new();
+        if let Some(replaced) = &facts.replaced {
+            changes::add(&mut details, &replaced.manifest, &plan.manifest);
+            warnings = warnings::of_changes(&replaced.manifest, &plan.manifest);
+        }
+        warnings.extend(warnings::of_plan(plan));
+        details.warnings = warnings::capped(warnings);
+        if let Proposal::Agenda(request) = proposal {
+            let short = |warning: &Worded| Worded { en: shortened(&warning.en), zh: shortened(&warning.zh) };
+            details.input_warnings = warnings::capped(request.warnings.iter().map(short).collect());
         }
         Ok(details)
     }
@@ -82,30 +102,136 @@ impl Judge<'_> {
     async fn facts(&self, proposal: &Proposal, build: BuildId) -> Result<Facts> {
         let event = records::event_of(self.kv, build).await?.map(|event| event.record);
         let in_force = event.as_ref().map_or(build.into(), EventRecord::edition);
-        let named = match proposal {
+        let next = match proposal {
             Proposal::Agenda(request) => request.edition(),
+            Proposal::Amend(request) if request.undo => {
+                let amendments = event.iter().flat_map(|event| &event.steering.amendments);
+                Edition { build, amendment: amendments.rev().nth(1).map(|earlier| earlier.id) }
+            }
             Proposal::Amend(request) => request.edition(),
+            Proposal::Reinstate(request) => request.lost.edition(),
             _ => in_force,
         };
-        let manifest = (self.builds.manifest)(named).ok().map(|(manifest, _)| manifest);
-        let next = match (proposal, &manifest) {
-            (Proposal::Amend(request), Some(manifest)) if request.undo => {
-                Edition { build, amendment: manifest.amendments.iter().nth_back(1).map(|earlier| earlier.id) }
-            }
-            _ => named,
-        };
+        let mut plan = self.plan(next, event.as_ref());
+        let replaced = if next == in_force { None } else { self.plan(in_force, event.as_ref()) };
+        if let Some(plan) = &mut plan
+            && let Some(slots) = self.new_slots(proposal, event.as_ref(), replaced.as_ref(), plan)
+        {
+            plan.slots = slots;
+        }
         let may_wind_up = event.is_some() && matches!(proposal, Proposal::Agenda(_) | Proposal::Event(_));
         let active = records::event(self.kv).await?.map(|active| active.record);
         let closed = active.filter(|active| active.state == EventState::Closed);
         Ok(Facts {
             unopened: if may_wind_up { self.unopened(build).await } else { None },
-            terms: self.terms(build).await?,
-            budget_in_force: (self.builds.worth)(in_force, None).ok(),
-            budget: (self.builds.worth)(next, None).ok(),
+            mandate: records::get::<Mandate>(self.kv, &mandate_key(build)).await?.map(|found| found.record),
+            delay_ms: delay::in_cluster(self.kv, build).await?.record,
             closed: closed.map(|closed| closed.title().to_owned()),
+            now: self.now,
             event,
-            manifest,
+            plan,
+            replaced,
         })
+    }
+
+    /// Reads an edition. Its slots have the times of its event, or else of its manifest.
+    fn plan(&self, edition: Edition, event: Option<&EventRecord>) -> Option<Plan> {
+        let (manifest, digest) = (self.builds.manifest)(edition).ok()?;
+        let budget = (self.builds.worth)(edition, None).ok()?;
+        let slots = match event.filter(|event| event.edition() == edition) {
+            Some(event) => event.slots.clone(),
+            None => manifest.roster().planned_windows(),
+        };
+        Some(Plan { manifest, digest, budget, slots })
+    }
+
+    /// Returns the times that a proposal gives the slots, if it gives them any but the manifest's.
+    fn new_slots(
+        &self,
+        proposal: &Proposal,
+        event: Option<&EventRecord>,
+        replaced: Option<&Plan>,
+        plan: &Plan,
+    ) -> Option<Vec<SlotWindow>> {
+        let switched = match (proposal, event) {
+            (Proposal::Activate(request), _) => return Some(request.event.slots.clone()),
+            (Proposal::Reinstate(request), _) => return Some(request.lost.slots.clone()),
+            (Proposal::Agenda(request), None) => return request.slots.clone(),
+            (Proposal::Amend(request), Some(event)) if request.undo => {
+                switch::undone(event, &plan.manifest, &replaced?.manifest, self.now)
+            }
+            (_, event) => {
+                switch::applied(event?, &replaced?.manifest, (&plan.manifest, plan.digest), self.now)
+            }
+        };
+        // The endpoint refuses a switch that fails here.
+        switched.ok().map(|event| event.slots)
+    }
+
+    async fn step(&self, proposal: &Proposal, facts: &Facts) -> Result<StepDetails> {
+        Ok(match proposal {
+            Proposal::Activate(request) => facts.activate(&request.accept),
+            Proposal::Amend(request) if request.undo => facts.amend(Kind::UndoAmendment, &request.reason),
+            Proposal::Amend(request) => facts.amend(Kind::Amend, &request.reason),
+            Proposal::Event(request) => match request.step {
+                Step::Close { grace_ms } => facts.close(grace_ms),
+                Step::End => Kind::Refund.with(facts.balances()),
+                _ => Kind::Reopen.with(facts.balances()),
+            },
+            Proposal::StartEarly(early) => {
+                let approved = Name::Starts.checked().at(early.approved_ms);
+                let starts = Name::Starts.checked().at(early.start_ms).replacing(Some(approved));
+                Kind::StartEarly.with([starts, Name::Slot.checked().text(shortened(&early.slot))])
+            }
+            Proposal::Delay { delay_ms, .. } => Kind::ShortenDelay.with([facts.delay(Some(*delay_ms))]),
+            Proposal::Credit { accepted, pending, .. } => {
+                let pending = with_stake(Name::Pending.claimed(), *pending);
+                Kind::Credit.with([vec![pending], payouts::of_accepted(accepted, None)].concat())
+            }
+            Proposal::Payout(request) => facts.payout_step(&request.step),
+            Proposal::Purge(letters) => {
+                Kind::Purge.with([with_stake(Name::Letters.claimed(), letters.stake)])
+            }
+            Proposal::AddSessionKey { id, key, .. } => trust::session_key(id, key),
+            Proposal::AddIssuer { id, issuer, .. } => trust::issuer(id, issuer),
+            Proposal::AddTreasurer(request) => treasurer(request),
+            Proposal::Reinstate(request) => facts.reinstate(Some(request)),
+            Proposal::Vouch(_) => facts.reinstate(None),
+            Proposal::ActivateKeys(build, request) => self.keys_step(*build, request, facts),
+            Proposal::Delete(build, request) => Box::pin(self.delete_step(*build, request)).await?,
+            Proposal::Agenda(_) => Kind::Other.with([]),
+        })
+    }
+
+    fn keys_step(&self, build: BuildId, request: &KeysRequest, facts: &Facts) -> StepDetails {
+        let edition = facts.event.as_ref().map_or(build.into(), EventRecord::edition);
+        // A node may claim any packet.
+        let covered = (self.builds.worth)(edition, request.nodes.is_empty().then_some(&request.keys)).ok();
+        let names = Name::Keys.checked().text(shortened(&keys::names(&request.keys, &request.nodes)));
+        Kind::ActivateKeys
+            .with([names].into_iter().chain(covered.map(|stake| with_stake(Name::Covered.checked(), stake))))
+    }
+
+    async fn delete_step(&self, build: BuildId, request: &DeleteRequest) -> Result<StepDetails> {
+        let Some(Deletable { summary, unreleased }) =
+            deletion::judge(self.kv, build, request, self.now).await?
+        else {
+            return Ok(Kind::Delete.with([]));
+        };
+        // The summary's own totals are the requester's word.
+        let books = Balances::read(self.kv, build).await?;
+        let mut figures = vec![
+            Name::Credited.checked().fen(books.credited),
+            Name::Refunded.checked().fen(books.refunded),
+            // No node can see whether that file is kept.
+            Name::Archive.claimed().text(request.archive.id().to_string()),
+        ];
+        figures.extend((!unreleased.is_zero()).then(|| Name::Unreleased.checked().fen(unreleased)));
+        figures
+            .extend(summary.findings.iter().map(|finding| Name::Finding.claimed().text(shortened(finding))));
+        figures
+            .extend(request.accept.contains(DAILY_LIMIT).then(|| Name::Accepted.claimed().text(DAILY_LIMIT)));
+        Ok(Kind::Delete.with(figures))
     }
 }
 
@@ -115,7 +241,7 @@ impl Facts {
             let EventRecord { event: id, build, timezone, .. } = record.clone();
             return Some(EventName { id, name: record.title().to_owned(), build, timezone });
         }
-        let manifest = self.manifest.as_ref()?;
+        let manifest = &self.plan.as_ref()?.manifest;
         let name = match proposal {
             _ if manifest.campaign.is_some() => manifest.name(),
             Proposal::Activate(request) => request.event.title(),
@@ -126,55 +252,25 @@ impl Facts {
         Some(EventName { id: manifest.event.clone(), name: shortened(name), build: manifest.build, timezone })
     }
 
-    fn step(&self, proposal: &Proposal) -> StepDetails {
-        match proposal {
-            Proposal::Activate(request) => self.activate(&request.accept),
-            Proposal::Amend(request) if request.undo => self.amend(Kind::UndoAmendment, &request.reason),
-            Proposal::Amend(request) => self.amend(Kind::Amend, &request.reason),
-            Proposal::Event(request) => match request.step {
-                Step::Close { grace_ms } => self.close(grace_ms),
-                Step::End => Kind::Refund.with(self.balances()),
-                _ => Kind::Reopen.with([]),
-            },
-            Proposal::Credit { accepted, pending, .. } => {
-                let pending = with_stake(Name::Pending.claimed(), *pending);
-                Kind::Credit.with([vec![pending], of_accepted(accepted)].concat())
-            }
-            Proposal::Payout(request) => payout_step(&request.step),
-            Proposal::Purge(letters) => {
-                Kind::Purge.with([with_stake(Name::Letters.claimed(), letters.stake)])
-            }
-            Proposal::AddSessionKey { id, .. } | Proposal::AddIssuer { id, .. } => {
-                Kind::AddLogin.with([Name::Login.checked().text(shortened(id))])
-            }
-            Proposal::AddTreasurer(request) => treasurer(request),
-            Proposal::Reinstate(_) | Proposal::Vouch(_) => Kind::Reinstate.with([]),
-            Proposal::ActivateKeys(..) => Kind::ActivateKeys.with([]),
-            Proposal::Delete(..) => Kind::Delete.with([]),
-            Proposal::Agenda(_) => Kind::Other.with([]),
-        }
-    }
-
     fn agenda_step(&self, step: &AgendaStep, agenda: &Agenda, request: &AgendaRequest) -> StepDetails {
         match step {
             AgendaStep::Activate { accept } => self.activate(accept),
             AgendaStep::Amend => self.amend(Kind::Amend, &request.reason),
             AgendaStep::Close { grace_ms } => self.close(*grace_ms),
             AgendaStep::Follow(limits) => {
-                let delay = (request.delay_ms > 0).then(|| Name::Delay.claimed().span(request.delay_ms));
-                Kind::Follow.with(self.limits(limits, agenda).into_iter().chain(delay))
+                Kind::Follow.with(self.limits(limits, agenda, request.follower_delay_ms()))
             }
-            AgendaStep::Release(limits) => Kind::Release.with(self.limits(limits, agenda)),
-            AgendaStep::Credit => Kind::Credit
-                .with(self.budget.map(|budget| Name::Explained.claimed().fen(explained_max(budget.fen)))),
+            AgendaStep::Release(limits) => Kind::Release.with(self.limits(limits, agenda, None)),
+            AgendaStep::Credit => {
+                let explained = self.plan.as_ref().map(|plan| explained_max(plan.budget.fen));
+                Kind::Credit.with(explained.map(|sum| Name::Explained.checked().fen(sum)))
+            }
             AgendaStep::Refund => Kind::Refund.with(self.balances()),
         }
     }
 
     fn activate(&self, accept: &BTreeSet<Accept>) -> StepDetails {
-        let mut figures =
-            Vec::from_iter(self.budget.map(|budget| with_stake(Name::Budget.checked(), budget)));
-        figures.extend(self.manifest.iter().flat_map(of_plan));
+        let mut figures = self.plan.as_ref().map(Plan::figures).unwrap_or_default();
         figures.extend(accept.iter().map(|accepted| match accepted {
             Accept::Seeded => Name::Accepted.claimed().text("seeded"),
             Accept::PastSlots => Name::Accepted.claimed().text("past-slots"),
@@ -185,136 +281,60 @@ impl Facts {
     }
 
     fn amend(&self, kind: Kind, reason: &str) -> StepDetails {
-        let before = self.budget_in_force.map(|budget| with_stake(Name::BudgetBefore.checked(), budget));
-        let after = self.budget.map(|budget| with_stake(Name::Budget.checked(), budget));
+        let before = self.replaced.as_ref().map(|plan| with_stake(Name::BudgetBefore.checked(), plan.budget));
         let reason = (!reason.is_empty()).then(|| Name::AmendmentReason.claimed().text(shortened(reason)));
-        kind.with([before, after, reason].into_iter().flatten())
+        kind.with(before.into_iter().chain(self.changed_figures()).chain(reason))
+    }
+
+    /// Returns the step that puts a lost plan back in force, or else vouches for the plan in force.
+    fn reinstate(&self, request: Option<&ReinstateRequest>) -> StepDetails {
+        let event = request.map(|request| &request.lost).or(self.event.as_ref());
+        let amendments = event.map_or(0, |event| event.steering.amendments.len());
+        let mut figures = self.changed_figures();
+        figures.push(Name::Amendments.claimed().count(amendments as u64));
+        let is_vouched = request.is_none_or(|request| request.vouched);
+        figures.extend(is_vouched.then(|| Name::Accepted.claimed().text("newest")));
+        Kind::Reinstate.with(figures)
+    }
+
+    /// Returns the figures of the next plan, each with the value that it replaces.
+    fn changed_figures(&self) -> Vec<Figure> {
+        let [before, after] =
+            [&self.replaced, &self.plan].map(|plan| plan.as_ref().map(Plan::figures).unwrap_or_default());
+        let marked = |figure: Figure| {
+            let replaced = before.iter().find(|earlier| earlier.name == figure.name);
+            figure.replacing(replaced.cloned())
+        };
+        after.into_iter().map(marked).collect()
     }
 
     fn close(&self, grace_ms: Option<u64>) -> StepDetails {
-        let grace_ms = grace_ms.or(self.event.as_ref().map(|event| event.open_grace_ms));
-        let grace = grace_ms.map(|grace_ms| Name::Grace.checked().span(grace_ms));
-        Kind::Close.with(grace.into_iter().chain(self.balances()))
+        let Some(event) = &self.event else { return Kind::Close.with([]) };
+        let grace_ms = grace_ms.unwrap_or(event.open_grace_ms);
+        let mut figures = vec![Name::Grace.checked().span(grace_ms)];
+        if event.last_ticket_ends().0 < self.now.0.saturating_add(grace_ms) {
+            figures.push(Name::LastOpen.checked().at(event.last_ticket_ends()));
+        }
+        let unfinished = event.slots.iter().filter(|slot| self.now < slot.end_ms);
+        let ids: Vec<&str> = unfinished.map(|slot| slot.id.as_str()).collect();
+        if !ids.is_empty() && event.state != EventState::Closed {
+            figures.push(Name::CutSlots.checked().text(shortened(&ids.join(", "))));
+        }
+        figures.extend(self.balances());
+        Kind::Close.with(figures)
     }
 
     fn balances(&self) -> Vec<Figure> {
         let Some(unopened) = self.unopened else { return Vec::new() };
-        let opened = self.manifest.as_ref().and_then(|manifest| manifest.amount_fen.checked_sub(unopened));
+        let opened = self.plan.as_ref().and_then(|plan| plan.manifest.amount_fen.checked_sub(unopened));
         let mut figures = Vec::from_iter(opened.map(|opened| Name::Opened.checked().fen(opened)));
         figures.push(Name::Unopened.checked().fen(unopened));
         figures
     }
-
-    fn limits(&self, limits: &PayLimits, agenda: &Agenda) -> Vec<Figure> {
-        let mut figures = vec![Name::Ceiling.checked().fen(limits.ceiling)];
-        figures.extend(agenda.account.as_ref().map(|account| Name::Backend.checked().text(account)));
-        figures.push(match self.terms.as_ref().map(|terms| terms.deadline_ms).or(limits.deadline_ms) {
-            Some(deadline) => Name::Deadline.checked().at(deadline),
-            None => Name::PayoutTime.checked().span(u64::from(limits.days) * DAY_MS),
-        });
-        figures.push(Name::Explained.claimed().fen(explained_max(limits.ceiling)));
-        figures
-    }
-}
-
-fn of_plan(manifest: &Manifest) -> Vec<Figure> {
-    let starts = manifest.slots.iter().map(|slot| slot.start_ms).min();
-    let ends = manifest.slots.iter().map(|slot| slot.end_ms).max();
-    let tax = manifest.tax_rate().and_then(|rate| rate.tax_on(manifest.amount_fen));
-    let mut figures = vec![Name::Scheme.checked().text(&manifest.scheme)];
-    // The requester can activate the plan at other times.
-    figures.extend(starts.map(|starts| Name::Starts.claimed().at(starts)));
-    figures.extend(ends.map(|ends| Name::Ends.claimed().at(ends)));
-    figures.extend(tax.map(|tax| Name::Tax.checked().fen(tax)));
-    figures
-}
-
-fn payout_step(step: &PayoutStep) -> StepDetails {
-    let sum = |name: Name, payments: &Tally| name.claimed().fen(payments.fen).count(payments.count);
-    match step {
-        PayoutStep::Release { terms, ceiling, until_ms, accept } => {
-            let mut figures = vec![Name::Ceiling.checked().fen(*ceiling)];
-            figures.extend(of_terms(&terms.terms));
-            figures.extend(until_ms.map(|until| Name::Until.checked().at(until)));
-            figures.extend(of_accepted(accept));
-            let kind = if until_ms.is_some() { Kind::Follow } else { Kind::Release };
-            kind.with(figures)
-        }
-        PayoutStep::Export(new) => Kind::Export.with([sum(Name::Orders, new)]),
-        PayoutStep::ExportAgain { new, repeated } => {
-            Kind::Export.with([sum(Name::Orders, new), sum(Name::Repeated, repeated)])
-        }
-        PayoutStep::Import { paid, refused, .. } => {
-            Kind::Import.with([sum(Name::Paid, paid), sum(Name::Refused, refused)])
-        }
-        PayoutStep::Correct { paid, refused, returned, paid_after_all, .. } => Kind::Import.with([
-            sum(Name::Paid, paid),
-            sum(Name::Refused, refused),
-            sum(Name::Returned, returned),
-            sum(Name::PaidAfterAll, paid_after_all),
-        ]),
-        PayoutStep::Reduce { orders, .. } | PayoutStep::Close(orders) => {
-            Kind::CloseOrders.with([sum(Name::Orders, orders)])
-        }
-        PayoutStep::Lapse(unpaid) => Kind::Lapse.with([sum(Name::Orders, unpaid)]),
-        PayoutStep::CatchUp { ceiling, .. } => Kind::CatchUp.with([Name::Ceiling.checked().fen(*ceiling)]),
-        PayoutStep::Revise(terms) => Kind::ReviseTerms.with(of_terms(terms)),
-        PayoutStep::Resume => Kind::ResumePayouts.with([]),
-        PayoutStep::Adopt(_) | PayoutStep::Finish { .. } | PayoutStep::Pause => Kind::Other.with([]),
-    }
-}
-
-fn of_terms(terms: &Terms) -> [Figure; 2] {
-    [Name::Backend.checked().text(terms.account()), Name::Deadline.checked().at(terms.deadline_ms)]
-}
-
-fn of_accepted(accepted: &Accepted) -> Vec<Figure> {
-    let findings = accepted.findings.iter().map(|finding| Name::Finding.claimed().text(finding.line()));
-    findings.chain(accepted.explained.map(|sum| Name::Explained.claimed().fen(sum))).collect()
-}
-
-/// Returns the step that adds a treasurer. No node can tell who holds the token.
-pub(super) fn treasurer(request: &PersonRequest) -> StepDetails {
-    Kind::AddTreasurer.with([
-        Name::Person.claimed().text(&request.name),
-        Name::ValidFor.checked().span(u64::from(request.days) * DAY_MS),
-        Name::CheckCode.checked().text(check_code(request.token)),
-    ])
 }
 
 fn with_stake(figure: Figure, stake: Stake) -> Figure {
     figure.fen(stake.fen).count(stake.packets)
-}
-
-fn sponsors(manifest: &Manifest) -> Vec<SponsorSum> {
-    let mut sums = BTreeMap::new();
-    for batch in &manifest.batches {
-        let empty =
-            || SponsorSum { name: batch.sponsor.clone(), packets: 0, fen: Fen::ZERO, accounts: Vec::new() };
-        let sum = sums.entry(batch.sponsor_id).or_insert_with(empty);
-        if !batch.account.is_empty()
-            && !sum.accounts.contains(&batch.account)
-            && sum.accounts.len() < LIST_MAX
-        {
-            sum.accounts.push(batch.account.clone());
-        }
-        sum.packets += batch.count;
-        sum.fen = sum.fen.checked_add(batch.amount_fen).expect("a manifest was checked to add up");
-    }
-    let mut sums: Vec<SponsorSum> = sums.into_values().collect();
-    sums.sort_by_key(|sum| Reverse(sum.fen));
-    sums
-}
-
-fn add_changes(details: &mut Details, mut changes: Changes) {
-    for reduction in changes.reductions() {
-        let worded =
-            Worded { en: reduction.describe(Language::English), zh: reduction.describe(Language::Chinese) };
-        details.reductions.push(worded);
-    }
-    details.reductions.truncate(LIST_MAX);
-    details.more_changes = cut(&mut changes.deposits) + cut(&mut changes.terms) + cut(&mut changes.packets);
-    details.changes = Some(changes);
 }
 
 /// Shortens a list, and returns the number of entries that it loses.

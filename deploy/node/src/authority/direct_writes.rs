@@ -8,6 +8,9 @@
 //! less than a minute old. A purge runs only after an entry that names its messages. With two treasurers,
 //! credits are accepted only during an approved credit or release, and a purge only for the approved letters.
 //! No node accepts a refund while the queue holds an opening of that build. Purses change only under the writer's own grant.
+//! With two treasurers, no packet is released before its time for a review has passed.
+
+mod reviews;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -19,6 +22,7 @@ use std::time::Duration;
 use access::records;
 use admin::error::{Context as _, ErrorKind, Result};
 use admin::security::journal::{BOOKS_ADMISSION, Command, End, Note, Outcome};
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
@@ -44,6 +48,7 @@ use world::net::{PeerIdentity, Source};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
+use self::reviews::Review;
 use crate::approvals;
 use crate::authority::journal;
 use crate::authority::rights::{Checked, Consent, Credits, INSTANT_PREFIX};
@@ -82,17 +87,22 @@ impl DirectWrites {
         Arc::new(DirectWrites { node, kv, queue, clock, takes_two, entered: Mutex::default() })
     }
 
-    /// Lets a write in, and returns its limits. `refunded` has the builds that it refunds.
-    async fn admit(&self, by: String, from: Source, refunded: &BTreeSet<BuildTag>) -> Result<Consent> {
+    /// Lets a write with these commands in, and returns its limits.
+    async fn admit(&self, by: String, from: Source, commands: &[Bytes]) -> Result<(Consent, Review)> {
         self.enter(by.clone(), from).await?;
         let grants = self.grants_of(&by).await?;
-        let no_refund = self.no_refund(refunded).await?;
+        let refunded = commands.iter().filter_map(books::refunds).collect();
+        let no_refund = self.no_refund(&refunded).await?;
         if !self.takes_two {
-            return Ok(Consent { credits: Credits::All, no_refund, loaded: Vec::new(), grants });
+            return Ok((
+                Consent { credits: Credits::All, no_refund, loaded: Vec::new(), grants },
+                Review::Passed,
+            ));
         }
         let loaded = self.loaded().await?;
         let credits = Credits::Of(approvals::credited_builds(&*self.kv, self.clock.now()).await?);
-        Ok(Consent { credits, no_refund, loaded, grants })
+        let review = reviews::check(&*self.kv, commands, &grants, &*self.clock).await?;
+        Ok((Consent { credits, no_refund, loaded, grants }, review))
     }
 
     /// Returns the builds whose instant amounts may not change. An approved amendment may load its own, once.
@@ -230,10 +240,10 @@ fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
     T::decode(body.get(5..).filter(|rest| body[..5] == (rest.len() as u64).to_be_bytes()[3..])?).ok()
 }
 
-/// Returns the builds that the write in a gRPC body refunds.
-fn refunded_by(body: &[u8]) -> BTreeSet<BuildTag> {
-    let units = message::<WriteRequest>(body).map(|write| write.units).unwrap_or_default();
-    units.iter().filter_map(|unit| books::refunds(&unit.command)).collect()
+/// Returns the commands of the write in a gRPC body; `None` unless that is empty, or one plain message.
+fn commands_in(body: &[u8]) -> Option<Vec<Bytes>> {
+    let write = if body.is_empty() { WriteRequest::default() } else { message(body)? };
+    Some(write.units.into_iter().map(|unit| unit.command).collect())
 }
 
 fn command(by: String, from: Source, call: &str) -> Command {
@@ -293,10 +303,14 @@ impl Service<Request<Body>> for Journalled {
             let Ok(body) = axum::body::to_bytes(axum::body::Body::new(body), WRITE_BYTES_MAX).await else {
                 return Ok(CallError::Unavailable(String::new()).status().into_http());
             };
-            let refunded = refunded_by(&body);
+            let Some(commands) = commands_in(&body) else {
+                return Ok(Status::permission_denied("this write cannot be read, so it cannot be checked")
+                    .into_http());
+            };
             let mut request = Request::from_parts(head, Body::new(Full::new(body)));
-            match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from, &refunded)).await {
-                Ok(Ok(consent)) => {
+            match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from, &commands)).await {
+                Ok(Ok((_, Review::Refused(status)))) => Ok(status.into_http()),
+                Ok(Ok((consent, Review::Passed))) => {
                     request.extensions_mut().insert(consent);
                     checked.call(request).await
                 }

@@ -9,6 +9,7 @@
 //!
 //! Not here: which commands are deeds (`deeds.rs`).
 
+mod elsewhere;
 mod invitees;
 
 use std::collections::VecDeque;
@@ -17,10 +18,9 @@ use std::time::Duration;
 
 use admin::connection::viewer_token;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
-use admin::money::payout::{PayoutRequest, PayoutStep};
 use admin::older::NO_ENDPOINT;
 use admin::security::journal::{Command, End, Note, Outcome, noted};
-use admin::security::people::{Identity, MoneyRequest, MoneyStep};
+use admin::security::people::Identity;
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
@@ -38,12 +38,13 @@ use world::subject::PersonRole::{Operator, Treasurer, Viewer};
 use world::subject::{NodeRole, PersonRole, Subject};
 use world::{Clock, NodeId};
 
+use self::elsewhere::end_elsewhere;
 use crate::approvals::{self, DeedEnd, Permit};
 use crate::authority::deeds::{Builds, Judge, Verdict};
 use crate::authority::people::{self, ADMIN, ANYBODY, People};
-use crate::authority::proposal::{Proposal, recognise};
-use crate::authority::{agendas, journal, rights};
-use crate::context::{parse_json, receive};
+use crate::authority::proposal::{Proposal, recognise, recognise_early_start};
+use crate::authority::{agendas, journal, overtaken, rights};
+use crate::context::receive;
 use crate::payouts::mandates::Mandates;
 
 /// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
@@ -223,9 +224,7 @@ impl Guard {
             return work(Call { method, path, body, by: caller.name, holder }).await;
         }
         let body = receive(&words, body).await?;
-        let proposal = recognise(&*self.kv, (method.as_str(), &words), &body).await?;
-        caller.check(if proposal.is_some() { Treasurer } else { role })?;
-        let proposal = proposal.filter(|_| self.takes_two);
+        let proposal = Box::pin(self.proposal(&caller, (method.as_str(), &words), &body)).await?;
         let asked = Asked::read(&head, &words, &body);
         if let Some(Proposal::Agenda(request)) = proposal.as_ref().filter(|_| asked.dry_run) {
             let judge = self.judge(&caller.name, holder.as_ref());
@@ -240,6 +239,24 @@ impl Guard {
         let acting =
             async move { self.carry_out(caller, (proposal, asked.reason), (call, recorded), work).await };
         tokio::spawn(acting).await.context(ErrorKind::Other, "the command panicked; see the node's log")?
+    }
+
+    /// Returns the part of a command that a second treasurer may have to approve. Fails if only a treasurer may give
+    /// the command, and the caller is none.
+    async fn proposal(
+        &self,
+        caller: &Caller,
+        call: (&str, &[&str]),
+        body: &[u8],
+    ) -> Result<Option<Proposal>> {
+        let mut proposal = recognise(&*self.kv, call, body).await?;
+        if proposal.is_none() && self.takes_two {
+            proposal = recognise_early_start(&*self.kv, call, body, self.clock.now()).await?;
+        }
+        if let Some(proposal) = &proposal {
+            caller.check(Treasurer).map_err(|denied| proposal.explain(denied))?;
+        }
+        Ok(proposal.filter(|_| self.takes_two))
     }
 
     /// Turns the identity that a caller proves into a name and a role: by a token of one's own, by a
@@ -452,35 +469,12 @@ impl Guard {
 
     async fn spend(&self, id: &str) -> Result<()> {
         approvals::spend(&*self.kv, id).await?;
-        agendas::spend_finished(&*self.kv, self.clock.now()).await
+        agendas::spend_finished(&*self.kv, self.clock.now()).await?;
+        overtaken::end_all(&*self.kv, self.clock.now()).await
     }
 
     async fn write(&self, note: Note) -> Result<u64> {
         journal::write(&*self.kv, self.node, self.clock.now(), note).await
-    }
-}
-
-/// Returns the outcome of work that runs on a treasurer's machine, as far as that has told it.
-fn end_elsewhere(path: &str, body: &[u8]) -> Option<End> {
-    match path {
-        "/v1/money" => parse_json(body).ok().and_then(end_of_money_step),
-        "/v1/payouts" => match parse_json::<PayoutRequest>(body).ok()?.step {
-            PayoutStep::Finish { end, .. } => Some(end),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
-fn end_of_money_step(request: MoneyRequest) -> Option<End> {
-    match request.step {
-        MoneyStep::Credited(end) | MoneyStep::Refunded(end) => Some(end),
-        MoneyStep::Delay { .. } => None,
-        MoneyStep::Credit { .. } => {
-            let message =
-                "crediting continues on the treasurer's machine; a later entry has the outcome".to_owned();
-            Some(End { outcome: Outcome::Unknown, message, changes: Vec::new() })
-        }
     }
 }
 

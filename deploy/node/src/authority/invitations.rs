@@ -207,7 +207,7 @@ async fn ask(kv: &dyn Kv, person: PersonRequest, record: &Record, now: UnixMs) -
     };
     let mut step = details::treasurer(&person);
     step.figures.push(FigureName::InvitedBy.checked().text(inviter));
-    let details = Some(Box::new(Details { steps: vec![step], ..Details::default() }));
+    let details = Some(Box::new(Details::new(vec![step])));
     let request_context =
         RequestContext { details, invited: Some(Box::new(person)), ..RequestContext::default() };
     approvals::ask_once(kv, inviter, &deed, &request_context, now).await

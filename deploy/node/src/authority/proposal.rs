@@ -6,7 +6,7 @@ use access::records;
 use admin::api::{
     ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
 };
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::amend::{AmendRequest, ReinstateRequest};
 use admin::money::deletion::DeleteRequest;
 use admin::money::payout::{PayoutRequest, PayoutStep};
@@ -14,13 +14,16 @@ use admin::money::restored::CatchUpStep;
 use admin::security::accepted::Accepted;
 use admin::security::agenda::AgendaRequest;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
+use admin::text::local_time;
 use kvsvr::api::Kv;
 use ticket::control::EventState;
 use ticket::id::BuildId;
 use ticket::login::IssuerSettings;
 use ticket::sessions::SessionKey;
+use world::UnixMs;
 use world::subject::PersonRole::Treasurer;
 
+use crate::authority::start::{self, EarlyStart};
 use crate::context::parse_json;
 use crate::event::record;
 
@@ -33,7 +36,14 @@ pub(crate) enum Proposal {
     Reinstate(Box<ReinstateRequest>),
     /// A close, a reopening or the end.
     Event(EventRequest),
+    StartEarly(Box<EarlyStart>),
     ActivateKeys(BuildId, KeysRequest),
+    /// A change of the time for reviews. Only a shorter one needs an approval.
+    Delay {
+        build: BuildId,
+        set_ms: UnixMs,
+        delay_ms: u64,
+    },
     Credit {
         build: BuildId,
         accepted: Accepted,
@@ -68,9 +78,11 @@ impl Proposal {
             Proposal::Reinstate(request) => Some(request.lost.build),
             Proposal::Event(EventRequest { build: Some(build), .. }) => Some(*build),
             Proposal::Event(request) => Some(record::meant(kv, request).await?.record.build),
+            Proposal::StartEarly(early) => Some(early.event.build),
             Proposal::Payout(request) => Some(request.build),
             Proposal::ActivateKeys(build, _)
             | Proposal::Credit { build, .. }
+            | Proposal::Delay { build, .. }
             | Proposal::Vouch(build)
             | Proposal::Delete(build, _) => Some(*build),
             Proposal::Purge(_)
@@ -79,6 +91,29 @@ impl Proposal {
             | Proposal::AddTreasurer(_) => None,
         })
     }
+
+    /// Adds why an operator is `denied` a command that operators can usually give.
+    pub fn explain(&self, denied: OpError) -> OpError {
+        let Proposal::StartEarly(early) = self else { return denied };
+        let approved = local_time(early.approved_ms, &early.event.timezone);
+        denied.prefixed(format!(
+            "beginning the event before its approved start, {approved}, takes two treasurers"
+        ))
+    }
+}
+
+/// Returns the proposal in a command that a cluster with one treasurer leaves to operators.
+pub(crate) async fn recognise_early_start(
+    kv: &dyn Kv,
+    call: (&str, &[&str]),
+    body: &[u8],
+    now: UnixMs,
+) -> Result<Option<Proposal>> {
+    if !matches!(call, ("POST", ["event"])) {
+        return Ok(None);
+    }
+    let early = start::recognise(kv, parse_json(body)?, now).await?;
+    Ok(early.map(|early| Proposal::StartEarly(Box::new(early))))
 }
 
 /// Returns the proposal in a command, or `None` if the command needs only one person.
@@ -113,6 +148,9 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
         ("POST", ["money"]) => match parse_json(body)? {
             MoneyRequest { build, step: MoneyStep::Credit { accept, pending }, .. } => {
                 Some(Proposal::Credit { build, accepted: accept, pending })
+            }
+            MoneyRequest { build, step: MoneyStep::Delay { set_ms, delay_ms, .. }, .. } => {
+                Some(Proposal::Delay { build, set_ms, delay_ms })
             }
             _ => None,
         },

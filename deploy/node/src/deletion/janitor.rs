@@ -37,6 +37,7 @@ use world::disk::Disk;
 use world::subject::NodeRole;
 
 use super::command::{self, DROPPED_MAX, Step};
+use crate::authority::start;
 use crate::files::store::TicketStore;
 
 const FILE_NAME: &str = "deleted.json";
@@ -126,8 +127,12 @@ impl Janitor {
             forget_routes(&stores.queue, partition, build).await?;
         }
         // The claims may not fit one answer, so those of the known files go first.
-        for prefix in
-            [claim_pages_of(&stores.files, build), record_prefixes(build), vec![delay::key(build)]].concat()
+        for prefix in [
+            claim_pages_of(&stores.files, build),
+            record_prefixes(build),
+            vec![delay::key(build), start::key(build)],
+        ]
+        .concat()
         {
             let pairs = kv.range(prefix.as_bytes()).await?.pairs;
             for some in pairs.chunks(DROPPED_MAX) {

@@ -96,7 +96,7 @@ impl Case<'_> {
             PayoutStep::Release { terms, ceiling, until_ms, accept } => {
                 self.release(terms, *ceiling, *until_ms, accept)
             }
-            PayoutStep::CatchUp { terms, ceiling, what } => self.catch_up(terms, *ceiling, what),
+            PayoutStep::CatchUp { terms, ceiling, what, .. } => self.catch_up(terms, *ceiling, what),
             PayoutStep::Export(new) => {
                 self.export(&format!("export {} as a file to be paid", payments(*new)))
             }

@@ -40,7 +40,7 @@ pub fn deposit(deposit: &Deposit) -> String {
     format!("sponsor {sponsor_id} ({sponsor}) deposits {amount_fen} yuan for batch {batch}")
 }
 
-fn packets(change: &PacketChange) -> String {
+pub(crate) fn packets(change: &PacketChange) -> String {
     let PacketChange { sponsor, slot, before, after, .. } = change;
     let sponsor_id = change.sponsor_label();
     let sum = |Packets { count, amount_fen }: &Packets| format!("{count} packets of {amount_fen} yuan");

@@ -20,7 +20,7 @@ use ticket::user::Login;
 use crate::advice::Command;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Reason, Result};
-use crate::money::payout;
+use crate::money::payout::{self, CatchUpGrounds};
 use crate::money::users::shown;
 use crate::text::rfc3339;
 
@@ -110,30 +110,52 @@ impl Survey {
         Ok(())
     }
 
+    /// Returns what the second treasurer is told.
+    pub fn grounds(
+        &self,
+        stated: Option<&StatedPayments>,
+        accepts_loss: bool,
+        is_vouched: bool,
+    ) -> CatchUpGrounds {
+        let total = |stated: &StatedPayments| {
+            let paid = money::sum(stated.values().flat_map(BTreeMap::values).copied()).unwrap_or(Fen::MAX);
+            Tally::new(stated.len() as u64, paid)
+        };
+        CatchUpGrounds {
+            logged_fen: self.log.logged.fen,
+            newest_ms: self.log.newest_ms,
+            exported_ms: self.log.exported_ms,
+            stated: stated.map(total),
+            is_vouched,
+            accepts_loss,
+        }
+    }
+}
+
+impl CatchUpGrounds {
     /// Words the deed for the second treasurer, who can tell from the time whether a directory is missing.
-    pub fn deed(&self, stated: Option<&StatedPayments>, accept_loss: bool, is_vouched: bool) -> String {
-        let mut deed = match self.log.newest_ms {
+    pub(super) fn deed(&self) -> String {
+        let mut deed = match self.newest_ms {
             Some(newest) => format!(
                 "book what the back end has paid, and a payout log of {} yuan whose last packet was opened at {}",
-                self.log.logged.fen,
+                self.logged_fen,
                 rfc3339(newest)
             ),
             None => "book what the back end has paid, without a payout log".to_owned(),
         };
-        match self.log.exported_ms {
+        match self.exported_ms {
             Some(exported) => {
                 deed.push_str(&format!(", taking the export of {} as the last", rfc3339(exported)))
             }
             None => deed.push_str(", knowing of no export"),
         }
-        if let Some(stated) = stated {
-            let paid = money::sum(stated.values().flat_map(BTreeMap::values).copied()).unwrap_or(Fen::MAX);
-            deed.push_str(&format!(", with a statement of {paid} yuan for {} users", stated.len()));
+        if let Some(Tally { count, fen }) = self.stated {
+            deed.push_str(&format!(", with a statement of {fen} yuan for {count} users"));
         }
-        if is_vouched {
+        if self.is_vouched {
             deed.push_str(", on the asker's word that no later plan was in force");
         }
-        if accept_loss {
+        if self.accepts_loss {
             deed.push_str(", going on without lost records and writing off payments that no packet explains");
             deed.push_str(", at the company's cost");
         }

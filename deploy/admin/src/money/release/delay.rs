@@ -4,6 +4,7 @@
 //!   hongbao/delay/<build>  and  BUILD/payouts/delay.json     {"format":1,"set_ms":…,"delay_ms":…}
 //! ```
 //! The cluster's record reaches other treasurers' machines, and the file outlasts a restore. The later one counts.
+//! With two treasurers the nodes enforce the record, and shortening it needs both.
 //!
 //! Invariant: a follower releases nothing before its delay is remembered.
 
@@ -32,6 +33,8 @@ use crate::text::{local_time, span};
 const FILE: &str = "delay.json";
 /// Attempts while other nodes change the record at the same time.
 const ATTEMPTS_MAX: u32 = 8;
+/// Revision by which a request says that a build has no record.
+const ABSENT: i64 = 0;
 
 /// A delay as it is stored. The order of the fields makes the later of two the greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,11 +80,44 @@ async fn read_record(kv: &dyn Kv, build: BuildId) -> Result<DelayRecord> {
     Ok(found.map(|found| found.record).unwrap_or_default())
 }
 
-/// Writes the cluster's record, unless a later one is there. Only a control node may.
-pub async fn store(kv: &dyn Kv, build: BuildId, set_ms: UnixMs, delay_ms: u64) -> Result<()> {
+/// Reads the cluster's delay of a build in milliseconds, with the revision that a change has to name.
+pub async fn in_cluster(kv: &dyn Kv, build: BuildId) -> Result<Versioned<u64>> {
+    let found = records::get::<DelayRecord>(kv, &key(build)).await?;
+    let none = Versioned { record: 0, revision: ABSENT };
+    Ok(found.map_or(none, |found| Versioned { record: found.record.delay_ms, revision: found.revision }))
+}
+
+/// Refuses a delay of more than a day.
+pub fn check(delay_ms: u64) -> Result<()> {
     if delay_ms > in_ms(DAY) {
         return Err(OpError::new(ErrorKind::Invalid, "the delay is too long: give at most a day"));
     }
+    Ok(())
+}
+
+/// Writes the delay that two treasurers have approved, also before the event begins. Only a control node may.
+pub async fn impose(kv: &dyn Kv, build: BuildId, delay_ms: u64, now: UnixMs) -> Result<()> {
+    let decide = |seen: Option<Versioned<DelayRecord>>| async move {
+        let before = seen.map(|seen| seen.record).unwrap_or_default();
+        if before.delay_ms == delay_ms {
+            return Ok(Update::Keep(()));
+        }
+        let set_ms = now.max(UnixMs(before.set_ms.0.saturating_add(1)));
+        Ok(Update::write(DelayRecord { format: FORMAT, set_ms, delay_ms }, ()))
+    };
+    records::update(kv, &key(build), ATTEMPTS_MAX, decide, contended).await
+}
+
+/// Writes the cluster's record, unless a later one is there. `Conflict` unless it has this `revision`, if one is given.
+/// Only a control node may.
+pub async fn store(
+    kv: &dyn Kv,
+    build: BuildId,
+    set_ms: UnixMs,
+    delay_ms: u64,
+    revision: Option<i64>,
+) -> Result<()> {
+    check(delay_ms)?;
     records::event_of(kv, build)
         .await?
         .context(ErrorKind::NotFound, format!("build {build} has no event"))?;
@@ -90,9 +126,13 @@ pub async fn store(kv: &dyn Kv, build: BuildId, set_ms: UnixMs, delay_ms: u64) -
     }
     let record = DelayRecord { format: FORMAT, set_ms, delay_ms };
     let decide = |seen: Option<Versioned<DelayRecord>>| async move {
+        let seen_revision = seen.as_ref().map_or(ABSENT, |seen| seen.revision);
         let before = seen.map(|seen| seen.record).unwrap_or_default();
         if before >= record {
             return Ok(Update::Keep(None));
+        }
+        if revision.is_some_and(|meant| meant != seen_revision) {
+            return Err(contended());
         }
         let note = format!("delay of releases: {} -> {}", span(before.delay_ms), span(delay_ms));
         Ok(Update::write(record, Some(note)))
@@ -125,7 +165,8 @@ impl Money {
         Ok(latest)
     }
 
-    /// Makes `delay` the default of the build's later releases.
+    /// Makes `delay` the default of the build's later releases. With two treasurers, a shorter one is `Refused` until
+    /// it is approved.
     pub(crate) async fn remember_delay(
         &self,
         connected: &Connected,
@@ -141,7 +182,7 @@ impl Money {
         // Another treasurer's clock may be ahead of this one.
         let after_last = in_cluster.max(in_files).set_ms.plus(Duration::from_millis(1));
         let set_ms = self.sources.clock.now().max(after_last);
-        match self.announce(connected, MoneyStep::Delay { set_ms, delay_ms }, reason).await {
+        match self.announce(connected, MoneyStep::Delay { set_ms, delay_ms, revision: None }, reason).await {
             // Version 0.2.0 does not know the step.
             Err(error) if error.kind == ErrorKind::Invalid && delay <= DAY => {
                 tracing::warn!(
@@ -151,6 +192,25 @@ impl Money {
             announced => announced?,
         }
         write_file(&self.build, DelayRecord { format: FORMAT, set_ms, delay_ms })
+    }
+
+    /// Shortens the cluster's delay to that of a single release, if the nodes would refuse the release otherwise.
+    pub(crate) async fn shorten_delay_if_enforced(
+        &self,
+        connected: &Connected,
+        requested: Option<Duration>,
+        reason: &str,
+    ) -> Result<()> {
+        if connected.cluster.treasurers == 1 {
+            return Ok(());
+        }
+        let delay = self.delay(requested).await?;
+        let enforced =
+            Duration::from_millis(in_cluster(&*self.sources.kv, self.manifest().build).await?.record);
+        if delay < enforced && self.review_end(connected, enforced).await?.is_some() {
+            self.remember_delay(connected, delay, reason).await?;
+        }
+        Ok(())
     }
 
     /// Returns the time at which every packet will have waited for `delay`; `None` if they all have.

@@ -66,8 +66,10 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
     }
     let options = args.options(&connected, &base).await?;
     let found = args.find_planned(&connected, &base, &options).await?;
-    if found.is_some() {
-        args.warn_of_inputs(&base)?;
+    let warnings = args.input_warnings(&base)?;
+    // Planning prints them otherwise. They may explain why an edit changes nothing.
+    if found.is_some() && !warnings.is_empty() {
+        eprintln!("{}", planner::warned(&warnings).trim_start());
     }
     let pages = args.pages.load(args.budget.as_deref(), &place.target, &connected).await?;
     let is_unchanged = found.as_ref().is_some_and(|found| found.digest == base.digest);
@@ -93,7 +95,7 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
     planner::exit_on_interrupt();
     shell::hint::name_build(&build.path);
     let money = Money::connect(&connected, &build).await?;
-    let frontend = &Terminal::new(&place.target, common, &connected);
+    let frontend = &Terminal::new(&place.target, common, &connected).with_warnings(&warnings);
     let procedure = Procedure {
         connected: &connected,
         build: &build,
@@ -122,14 +124,10 @@ fn mint(options: &AmendOptions) -> Result<BuildDir> {
 }
 
 impl AmendArgs {
-    /// Prints the warnings that planning would. They may explain why an edit changes nothing.
-    fn warn_of_inputs(&self, base: &BuildDir) -> Result<()> {
+    /// Returns the warnings that planning has.
+    fn input_warnings(&self, base: &BuildDir) -> Result<Vec<plan::PlanError>> {
         let plan = plan::load_changed(&RealDisk, &base.path, self.budget.as_deref(), self.script.as_deref());
-        let warnings = plan.map_err(|error| planner::built(error.into()))?.warnings;
-        if !warnings.is_empty() {
-            eprintln!("{}", planner::warned(&warnings).trim_start());
-        }
-        Ok(())
+        Ok(plan.map_err(|error| planner::built(error.into()))?.warnings)
     }
 
     async fn options(&self, connected: &Connected, base: &BuildDir) -> Result<AmendOptions> {

@@ -53,7 +53,7 @@ pub(crate) struct LaunchArgs {
     #[arg(long)]
     follow: bool,
     /// With --follow: time between an open and its payment, such as 30m, in which a user can be held.
-    /// Later releases keep to it
+    /// Later releases keep to it, and with two treasurers only both can shorten it
     #[arg(long, value_name = "TIME", requires = "follow", value_parser = crate::cli::money::time::delay)]
     delay: Option<Duration>,
     #[command(flatten)]
@@ -128,7 +128,7 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
         catch_up::if_behind(&connected, &build).await?;
     }
     let money = Money::connect(&connected, &build).await?;
-    let frontend = &Terminal::new(target, common, &connected);
+    let frontend = &Terminal::new(target, common, &connected).with_warnings(&plan.warnings);
     let procedure = Procedure {
         connected: &connected,
         build: &build,

@@ -8,12 +8,14 @@ use admin::doctor::Caller;
 use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::PushProgress;
 use admin::lifecycle::{Frontend, Notice, Pending, Procedure};
+use admin::security::details::Worded;
 use clap::Args;
+use plan::PlanError;
 use shell::options::{Target, Why};
 use shell::progress::{self, Meter};
 use shell::{approval, instant, planner};
 use world::disk::RealDisk;
-use world::text::printable;
+use world::text::{Language, printable};
 
 use crate::cli::amend::diff;
 use crate::cli::doctor;
@@ -73,13 +75,23 @@ pub(super) struct Terminal<'a> {
     target: &'a Target,
     common: &'a Common,
     waits: Meter,
+    input_warnings: Vec<Worded>,
     show_push: Box<dyn Fn(PushProgress) + Sync>,
 }
 
 impl<'a> Terminal<'a> {
     pub fn new(target: &'a Target, common: &'a Common, connected: &Connected) -> Terminal<'a> {
         let show_push = Box::new(progress::of_push(connected.cluster.nodes.len()));
-        Terminal { target, common, waits: Meter::lines(), show_push }
+        Terminal { target, common, waits: Meter::lines(), input_warnings: Vec::new(), show_push }
+    }
+
+    /// Has the second treasurer shown the planner's warnings.
+    pub fn with_warnings(self, warnings: &[PlanError]) -> Terminal<'a> {
+        let worded = |warning: &PlanError| Worded {
+            en: warning.text(Language::English),
+            zh: warning.text(Language::Chinese),
+        };
+        Terminal { input_warnings: warnings.iter().map(worded).collect(), ..self }
     }
 }
 
@@ -100,6 +112,10 @@ impl Frontend for Terminal<'_> {
 
     fn caller(&self, connected: &Connected) -> Result<Caller> {
         doctor::caller(self.target, connected)
+    }
+
+    fn input_warnings(&self) -> Vec<Worded> {
+        self.input_warnings.clone()
     }
 
     fn review<'a>(&'a self, run: &'a Procedure<'a>, would: &'a EventReport) -> Pending<'a, ()> {

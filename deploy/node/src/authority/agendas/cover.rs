@@ -9,6 +9,7 @@ use admin::api::Step;
 use admin::money::payout::PayoutStep;
 use admin::security::accepted::Accepted;
 use admin::security::agenda::{Agenda, AgendaStep, PayLimits};
+use admin::security::details::Details;
 use payment::payout::mandate::Terms;
 use payment::payout::settings::DAY;
 use payment::reconcile::follow::explained_max;
@@ -35,6 +36,7 @@ pub(super) fn has(agenda: &Agenda, step: &AgendaStep, manifest: Digest) -> bool 
 pub(super) struct Attempt<'a> {
     pub proposal: &'a Proposal,
     pub sentence: &'a str,
+    pub details: &'a Details,
     pub event: Option<EventRecord>,
     /// The payout terms in force.
     pub terms: Option<Terms>,
@@ -44,8 +46,8 @@ pub(super) struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// Returns true if an agenda of the same requester and build covers the deed. Its activation, amendment or
-    /// close must come before `switch_by`.
-    pub fn is_covered(&self, agenda: &Agenda, switch_by: UnixMs) -> bool {
+    /// close must come before `switch_by`, and keep to the figures that were `shown`.
+    pub fn is_covered(&self, agenda: &Agenda, shown: Option<&Details>, switch_by: UnixMs) -> bool {
         let manifest = match (self.proposal, &self.event) {
             (Proposal::Activate(request), _) => request.event.manifest,
             (Proposal::Amend(request), _) => request.manifest,
@@ -54,7 +56,8 @@ impl Attempt<'_> {
         };
         let mut steps = agenda.steps.iter().filter(|step| has(agenda, step, manifest));
         if agenda.switch.as_deref() == Some(self.sentence) {
-            return self.now < switch_by && steps.any(AgendaStep::is_switch);
+            let is_as_shown = shown.is_none_or(|shown| shown.covers(self.details, self.now));
+            return is_as_shown && self.now < switch_by && steps.any(AgendaStep::is_switch);
         }
         steps.any(|step| self.is_step(step, agenda))
     }

@@ -18,6 +18,7 @@ use world::subject::NodeRole;
 use super::*;
 use crate::authority::deeds::Worth;
 use crate::authority::invitations;
+use crate::context::parse_json;
 use crate::payouts::testing::mandates;
 
 const NOW: UnixMs = UnixMs(1_000_000);

@@ -2,8 +2,11 @@
 //! cannot be done a second time with that approval.
 
 mod agendas;
+mod cards;
+mod figures;
 mod identities;
 mod payouts;
+mod starts;
 
 use std::collections::BTreeMap;
 
@@ -17,9 +20,11 @@ use axum::response::IntoResponse;
 use kvsvr::testing::LocalKv;
 use serde_json::{Value, json};
 use ticket::control::{EVENT_KEY, EventRecord, EventState, SESSIONS_KEY, encode};
+use ticket::edition::Edition;
 use ticket::id::BuildId;
 use ticket::keys::KeyList;
 use ticket::login::{IssuerSettings, KeySource, KeyUrl};
+use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use ticket::sessions::SessionRecord;
 use ticket::sign::SigningKey;
@@ -29,6 +34,7 @@ use world::clock::ManualClock;
 use super::super::*;
 use crate::approvals::tests::id_in;
 use crate::authority::deeds::{self, Worth};
+use crate::context::parse_json;
 use crate::event::record;
 use crate::event::steer::tests::{event, roster};
 use crate::logins::sessions;
@@ -53,6 +59,8 @@ struct Office {
     kv: Arc<LocalKv>,
     clock: Arc<ManualClock>,
     guard: Arc<Guard>,
+    /// The manifests that the node holds in place of the default one, with their digests.
+    plans: Arc<Mutex<BTreeMap<Edition, (Manifest, Digest)>>>,
 }
 
 async fn endpoint(kv: &Arc<LocalKv>, call: Call, now: UnixMs) -> Result<()> {
@@ -90,16 +98,23 @@ impl Office {
         for name in ["ada", "bob"] {
             people::put(&*kv, &treasurer(name), NOW).await.expect("added");
         }
-        let worth: Worth = Box::new(|_, _| Ok(Stake { packets: 3, fen: Fen::new(900) }));
+        let plans: Arc<Mutex<BTreeMap<Edition, (Manifest, Digest)>>> = Arc::default();
+        let held = Arc::clone(&plans);
+        let manifest = move |edition: Edition| {
+            held.lock().get(&edition).cloned().unwrap_or_else(|| agendas::manifest(edition.build))
+        };
+        let read = manifest.clone();
+        let worth: Worth =
+            Box::new(move |edition, _| Ok(Stake { packets: 3, fen: read(edition).0.amount_fen }));
         let node = "a1".parse().expect("a node");
         let guard = Guard::new(
             (node, kv.clone(), clock.clone()),
             Some(ADMIN.to_owned()),
             2,
-            Builds { worth, manifest: Box::new(|edition| Ok(agendas::manifest(edition.build))) },
+            Builds { worth, manifest: Box::new(move |edition| Ok(manifest(edition))) },
             mandates(&kv),
         );
-        let office = Office { kv, clock, guard };
+        let office = Office { kv, clock, guard, plans };
         office.install(BUILD, state).await;
         office
     }
@@ -168,8 +183,8 @@ impl Office {
     /// Returns all records that deeds change.
     async fn records(&self) -> Vec<(Bytes, Bytes)> {
         let pairs = self.kv.range(b"hongbao/").await.expect("read").pairs.into_iter();
-        let is_about_deeds =
-            |key: &[u8]| key.starts_with(b"hongbao/journal") || key.starts_with(b"hongbao/approval");
+        let prefixes = ["hongbao/journal", "hongbao/approval", "hongbao/start"];
+        let is_about_deeds = |key: &[u8]| prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()));
         pairs.filter(|pair| !is_about_deeds(&pair.key)).map(|pair| (pair.key, pair.value)).collect()
     }
 

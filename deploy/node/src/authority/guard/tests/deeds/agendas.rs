@@ -21,14 +21,17 @@ pub(super) fn manifest(build: BuildId) -> (Manifest, Digest) {
         "format": 1, "event": "e", "scheme": "A", "build": build, "budget_digest": MANIFEST,
         "script_digest": MANIFEST, "claims_per_user_max": 0, "claims_per_merchant_max": 0, "open_grace_ms": 50,
         "key_count": 0, "key_budget_fen": 0, "count": 3, "amount_fen": 900, "consolations": [],
-        "slots": [{ "slot": 0, "id": "s", "start_ms": 100, "end_ms": 200, "count": 3 }],
+        "slots": [
+            { "slot": 0, "id": "s", "start_ms": 100, "end_ms": 200, "count": 3 },
+            { "slot": 1, "id": "t", "start_ms": 300, "end_ms": 400, "count": 0 },
+        ],
         "batches": [], "keys": [], "files": [],
         "instant": { "min_fen": 0, "count": 0, "amount_fen": 0, "size_bytes": 0, "digest": MANIFEST },
     });
     (serde_json::from_value(manifest).expect("a manifest"), MANIFEST)
 }
 
-fn agenda(build: BuildId, steps: Value) -> Value {
+pub(super) fn agenda(build: BuildId, steps: Value) -> Value {
     json!({ "build": build, "manifest": MANIFEST, "steps": steps })
 }
 
@@ -47,7 +50,7 @@ fn release(terms: Terms, ceiling_fen: u64, until_ms: Option<UnixMs>, accept: &[&
 
 impl Office {
     /// Returns a cluster in which ada has begun an agenda, and its id.
-    async fn with_agenda(state: EventState, agenda: &Value) -> (Office, String) {
+    pub(super) async fn with_agenda(state: EventState, agenda: &Value) -> (Office, String) {
         let office = Office::new(state).await;
         people::put(&*office.kv, &PersonRequest { days: 90, ..treasurer("ada") }, NOW)
             .await
@@ -197,16 +200,6 @@ async fn a_launch_activates_only_the_manifest_that_was_approved() {
 }
 
 #[tokio::test]
-async fn a_launch_shows_its_planned_times_as_unchecked() {
-    let launch = agenda(NEXT_BUILD, json!([{ "activate": { "accept": [] } }]));
-    let (office, id) = Office::with_agenda(EventState::Ended, &launch).await;
-    let listed = json!(approvals::report(&*office.kv, NOW).await.expect("read"));
-    let figures = &listed[&id]["details"]["steps"][0]["figures"];
-    assert_eq!(figures[2], json!({ "name": "starts", "source": "requester", "at_ms": 100 }));
-    assert_eq!(figures[3], json!({ "name": "ends", "source": "requester", "at_ms": 200 }));
-}
-
-#[tokio::test]
 async fn only_a_follower_outlasts_an_amendment() {
     let steps = json!([{ "close": { "grace_ms": 0 } }, { "follow": { "ceiling": 500, "days": 3 } }]);
     let (office, _) = Office::with_agenda(EventState::Open, &agenda(BUILD, steps)).await;
@@ -258,7 +251,7 @@ async fn the_approver_reads_a_followers_delay_in_words_and_as_a_figure() {
     let id = office.approve(AGENDAS, &follow).await;
     let requests = approvals::list(&*office.kv, office.clock.now()).await.expect("read");
     let request = &requests[&id];
-    assert!(request.deed.contains("each packet 30m after its open"), "{}", request.deed);
+    assert!(request.deed.contains("each packet 30m after its open, up to"), "{}", request.deed);
     let figures = &request.details.as_ref().expect("details").steps[0].figures;
-    assert!(figures.contains(&FigureName::Delay.claimed().span(DELAY_MS)), "{figures:?}");
+    assert!(figures.contains(&FigureName::Delay.checked().span(DELAY_MS)), "{figures:?}");
 }

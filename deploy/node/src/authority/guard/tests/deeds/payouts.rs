@@ -1,6 +1,6 @@
 //! The deeds of payouts: each grant, and the end of a pause.
 
-use admin::money::payout::{CLOCK_MARGIN, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
 use payment::payout::mandate::{self, Mandate, Rider, Scope, Terms};
 use payment::payout::settings::Backend;
 use ticket::money::Tally;

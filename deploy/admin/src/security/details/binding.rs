@@ -1,0 +1,89 @@
+//! Decides whether a command still does what its approver was shown. Pure.
+//!
+//! A request's id hashes a sentence, which cannot change between versions and cannot hold a time that is counted from
+//! the command. So a node also makes the figures again at each use, and compares them with those that it stored.
+//!
+//! Invariant: every figure has a [`Binding`], and only a reading may differ for the worse after the approval.
+
+use world::UnixMs;
+
+use super::{Details, Figure, FigureName, StepDetails, StepKind};
+
+/// The way in which an approval binds a figure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Binding {
+    /// The request's sentence or its manifest's digest determines it.
+    Identity,
+    /// Each use compares it with the approved value.
+    Same,
+    /// Each use may name a later time.
+    NotEarlier,
+    /// The nodes enforce it by a record of its own.
+    Record,
+    /// It describes the time of the request. Users or operators can change it, and the card says so.
+    Reading,
+}
+
+impl FigureName {
+    pub fn binding(self) -> Binding {
+        use FigureName as F;
+        match self {
+            F::Starts => Binding::NotEarlier,
+            F::Delay => Binding::Record,
+            F::AmendmentReason | F::Accepted | F::Logged | F::LastExport | F::Stated => Binding::Same,
+            F::Ends | F::Opened | F::Unopened | F::Pending | F::CutSlots | F::LastOpen => Binding::Reading,
+            _ => Binding::Identity,
+        }
+    }
+}
+
+impl Details {
+    /// Returns true if an approval of these figures covers a command that has the figures `asked` at `now`.
+    pub fn covers(&self, asked: &Details, now: UnixMs) -> bool {
+        let mut steps = self.steps.iter().zip(&asked.steps);
+        steps.all(|(approved, asked)| approved.covers(asked, now))
+            && self.covers_plan(asked)
+            && (!self.activates() || self.event_title() == asked.event_title())
+    }
+
+    /// Returns the earliest time at which the request lets a slot run, if it decides that.
+    pub fn start(&self) -> Option<UnixMs> {
+        self.steps.first()?.start()
+    }
+
+    fn covers_plan(&self, asked: &Details) -> bool {
+        // Version 0.3.0 showed no plan.
+        let Some(approved) = &self.plan else { return true };
+        let Some(plan) = &asked.plan else { return false };
+        approved.manifest == plan.manifest
+            && self.base == asked.base
+            && (!self.activates() || approved.timetable == plan.timetable)
+            && asked.input_warnings.iter().all(|warning| self.input_warnings.contains(warning))
+    }
+
+    fn activates(&self) -> bool {
+        self.steps.first().is_some_and(|step| step.kind == StepKind::Activate)
+    }
+
+    fn event_title(&self) -> Option<&str> {
+        self.event.as_ref().map(|event| event.name.as_str())
+    }
+}
+
+impl StepDetails {
+    fn covers(&self, asked: &StepDetails, now: UnixMs) -> bool {
+        let is_in_time = match (self.start(), asked.start()) {
+            (Some(approved), Some(asked)) => approved <= asked.max(now),
+            _ => true,
+        };
+        is_in_time && self.compared().eq(asked.compared())
+    }
+
+    fn start(&self) -> Option<UnixMs> {
+        self.figures.iter().find(|figure| figure.name.binding() == Binding::NotEarlier)?.at_ms
+    }
+
+    fn compared(&self) -> impl Iterator<Item = &Figure> {
+        self.figures.iter().filter(|figure| figure.name.binding() == Binding::Same)
+    }
+}
