@@ -1,28 +1,22 @@
 // The treasurers' view: each request in words and figures, to approve or decline.
 //
-// Invariants: every figure says whether the cluster has checked it. Only the treasurer replaces the request on the
-// screen, so a new one cannot slip under a click.
+// Invariant: only the treasurer replaces the request on the screen, so a new one cannot slip under a click.
 
 import { element } from '../../monitor/src/console/draw.js';
-import { isChinese, say, translate, whole } from '../../monitor/src/console/words.js';
+import { say } from '../../monitor/src/console/words.js';
 import { Refusal, change, read } from './api.js';
-import { badge, button, callout, field, form, moment, money, nothing, part, sayCode, table, zoneOf } from './parts.js';
-import { TERMS } from './words.js';
+import { isIncomplete, stepItem, warnings } from './figures.js';
+import { badge, button, callout, field, form, moment, nothing, sayCode, zoneOf } from './parts.js';
+import { planParts } from './plan.js';
 
 /** @import { Tone } from './parts.js' */
-/** @import { Approval, Details, Figure, Person, Planned, Step, Term, View } from './types.js' */
+/** @import { Approval, Person, View } from './types.js' */
 
 const SHORT_ID_DIGITS = 8;
 const RENEW_WITHIN_MS = 14 * 86_400_000;
 const REASON_CHARS_MAX = 200;
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { waiting: 'warn', approved: 'good', in_use: 'good', declined: 'bad' };
-/** Figures that call for a second look. Each has a warning among the words. */
-const RISKS = ['repeated', 'finding', 'accepted', 'returned', 'paid_after_all'];
-/** Steps whose sentence says more than their figures. */
-const PARTLY_DESCRIBED = ['add_login', 'catch_up', 'revise_terms', 'delete', 'activate_keys', 'other'];
-/** @type {[word: string, ms: number][]} */
-const UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000]];
 
 /** @type {Record<string, Approval> | null} */
 let all = null;
@@ -80,8 +74,7 @@ function secretCode(request) {
 }
 
 const hexDigits = (/** @type {string} */ text) => text.toLowerCase().replace(/[^0-9a-f]/g, '');
-const stateBadge = (/** @type {Approval} */ { state }) => badge(TONES[state] ?? 'plain', sayCode('request', state));
-const sourceBadge = (/** @type {string} */ source) => badge(source === 'cluster' ? 'good' : 'warn', say(`source.${source}`));
+const stateBadge = (/** @type {Approval} */ { state, details }) => badge(TONES[state] ?? 'plain', sayCode('request', details?.is_overtaken ? 'overtaken' : state));
 
 /** @param {Approval} request */
 function heading({ details }) {
@@ -101,98 +94,6 @@ function listItem([id, request]) {
 }
 
 /**
- * Formats a duration without rounding.
- * @param {number} ms
- */
-function span(ms) {
-  const [word, unitMs] = UNITS.find(([, unitMs]) => ms > unitMs && ms % unitMs === 0) ?? UNITS[UNITS.length - 1];
-  return say(word, ms / unitMs);
-}
-
-/**
- * @param {Figure} figure
- * @param {string | undefined} timezone
- */
-function figureLine({ name, source, fen, count, at_ms, span_ms, text }, timezone) {
-  const isPackets = ['budget', 'budget_before', 'pending', 'letters'].includes(name);
-  return element('div.figure', { 'data-figure': name, 'data-source': source },
-    element('span.muted', {}, sayCode('figure', name)),
-    element('span.value', {},
-      fen !== undefined && element('b', {}, money(fen)),
-      count !== undefined && ` ${say(isPackets ? 'packets' : 'payments', whole(count))}`,
-      at_ms !== undefined && moment(at_ms, timezone),
-      span_ms !== undefined && span(span_ms),
-      text && (name === 'backend' || name === 'accepted' ? text.replace(/^\S+/, (code) => sayCode(name, code)) : text),
-      name === 'explained' && element('small', {}, say('explained'))),
-    sourceBadge(source));
-}
-
-/**
- * @param {Step} step
- * @param {Approval} request
- */
-function stepItem({ kind, figures }, request) {
-  const shown = figures.filter(({ name }) => name !== 'check_code' || !secretCode(request));
-  return element('li', {},
-    element('h3', {}, sayCode('step', kind)),
-    element('p.muted', {}, sayCode('effect', kind, '')),
-    shown.map((figure) => figureLine(figure, timezoneOf(request))));
-}
-
-/** @param {Approval} request */
-function warnings(request) {
-  const figures = figuresOf(request);
-  const risks = RISKS.filter((risk) => figures.some(({ name, count }) => name === risk && count !== 0));
-  const reductions = request.details?.reductions ?? [];
-  return [
-    ...risks.map((risk) => callout('bad', say(`risk.${risk}`))),
-    reductions.length > 0 && callout('bad', element('b', {}, say('takes_from_users')),
-      element('ul', {}, reductions.map(({ en, zh }) => element('li', {}, isChinese() ? zh : en)))),
-    figures.some(({ source, count }) => source !== 'cluster' && count !== undefined) && callout('warn', say('risk.unchecked')),
-  ];
-}
-
-/**
- * Puts the description of a batch, page or slot into the page's language.
- * @param {string} text
- */
-function termText(text) {
-  const batch = /^(.+), account (.*), funded on (.*), (\w+), ([\w-]+) from (\S+) to (\S+) yuan(?:, (page .+))?$/.exec(text);
-  if (!batch) return translate(text, TERMS);
-  const [, sponsor, account, date, kind, split, min, max, page] = batch;
-  const words = [account, date, kind, split].map((code) => sayCode('batch', code));
-  return say('batch', sponsor, ...words, min, max) + (page ? `, ${translate(page, TERMS)}` : '');
-}
-
-/** @param {Details} details */
-function changeTable({ changes, more_changes, event }) {
-  if (!changes) return null;
-  const planned = (/** @type {Planned} */ { amount_fen, count }) => `${money(amount_fen)} · ${say('packets', whole(count))}`;
-  /** @type {(what: string, term: Term | null | undefined) => string} */
-  const value = (what, term) => {
-    const during = term?.during_ms?.map((at) => moment(at, event?.timezone)).join(' – ');
-    const isSentence = /^(batch|page|slot) /.test(what);
-    return [during, isSentence ? termText(term?.text ?? '') : term?.text].filter(Boolean).join(', ') || '–';
-  };
-  const rows = [
-    ...changes.deposits.map(({ sponsor, amount_fen }) => [say('deposit', sponsor), '–', `+${money(amount_fen)}`]),
-    ...changes.packets.map(({ sponsor, slot, before, after }) => [`${sponsor} · ${slot}`, planned(before), planned(after)]),
-    ...changes.terms.map(({ what, before, after }) => [translate(what, TERMS), value(what, before), value(what, after)]),
-  ];
-  return part('changes', sourceBadge('cluster'), table(['change', 'before', 'after'], rows),
-    more_changes > 0 && callout('warn', say('more_changes', more_changes)));
-}
-
-/** @param {Details} details */
-function sponsorTable({ sponsors, more_sponsors }) {
-  const rows = sponsors.map(({ name, accounts = [], packets, fen }) =>
-    [name, accounts.map((account) => sayCode('batch', account)).join(', ') || '–', whole(packets), money(fen)]);
-  return sponsors.length > 0 && part('funding', sourceBadge('cluster'),
-    table(['sponsor', 'accounts', '#packets', '#funded'], rows),
-    more_sponsors > 0 && element('p.muted', {}, say('more_sponsors', more_sponsors)));
-}
-
-/**
  * @param {Approval} request
  * @param {Person} person
  */
@@ -200,6 +101,7 @@ function decision(request, person) {
   const { state, declined, approved_by, asked_by } = request;
   const isLive = ['waiting', 'approved'].includes(state) || (state === 'in_use' && Boolean(request.agenda));
   if (declined) return [callout('bad', say('declined_by', declined.by, declined.reason))];
+  if (request.details?.is_overtaken) return [callout('warn', say('overtaken'))];
   if (isLive && intent === 'decline') {
     const limit = state === 'in_use' && callout('warn', say('payments_go_on'));
     return [form('confirm_decline', [limit, field('reason', { maxlength: REASON_CHARS_MAX })], button('cancel'))];
@@ -221,8 +123,7 @@ function wording(request) {
   // It contains the check code.
   if (secretCode(request)) return null;
   const steps = request.details?.steps ?? [];
-  const isNeeded = steps.length === 0 || steps.some(({ kind, figures }) =>
-    PARTLY_DESCRIBED.includes(kind) || figures.length === 0 || figures.some(({ name }) => name === 'other'));
+  const isNeeded = steps.length === 0 || steps.some(isIncomplete);
   return element('div.part', {},
     element('div.title', {}, element('small', {}, say('deed', zoneOf(timezoneOf(request)))), !isNeeded && button('wording', 'quiet')),
     (isNeeded || showsWording) && element('p.deed', { lang: 'en' }, request.deed));
@@ -247,10 +148,9 @@ function card(request, person) {
       details?.event && fact('event', details.event.id),
       fact('id', selected.slice(0, SHORT_ID_DIGITS))),
     request.reason && element('dl.reason', {}, fact('reason', request.reason)),
-    warnings(request),
-    element('ol.steps', {}, steps.map((step) => stepItem(step, request))),
-    details && changeTable(details),
-    details && sponsorTable(details),
+    details && warnings(details),
+    element('ol.steps', {}, steps.map((step) => stepItem(step, timezone, Boolean(secretCode(request))))),
+    details && planParts(details),
     wording(request),
     element('div.decision', {}, decision(request, person)));
 }

@@ -39,6 +39,20 @@ export interface Figure {
   at_ms?: number;
   span_ms?: number;
   text?: string;
+  may_change?: boolean;
+  before?: Figure;
+}
+
+export interface Worded {
+  en: string;
+  zh: string;
+}
+
+export interface Plan {
+  ranges: { min_fen: number; max_fen: number; packets: number; fen: number }[];
+  more_ranges: number;
+  slots: { id: string; start_ms: number; end_ms: number; packets: number; fen: number }[];
+  more_slots: number;
 }
 
 export interface Step {
@@ -58,7 +72,7 @@ export interface Planned {
 
 export interface Details {
   event?: { id: string; name: string; timezone: string };
-  sponsors: { name: string; packets: number; fen: number; accounts?: string[] }[];
+  sponsors: { name: string; packets: number; fen: number; accounts?: string[]; link?: string }[];
   more_sponsors: number;
   changes?: {
     packets: { sponsor: string; slot: string; before: Planned; after: Planned }[];
@@ -66,7 +80,12 @@ export interface Details {
     terms: { what: string; before?: Term | null; after?: Term | null }[];
   };
   more_changes: number;
-  reductions?: { en: string; zh: string }[];
+  batch_changes?: { batch: string; sponsor: string; field: string; before: string; after: string }[];
+  plan?: Plan;
+  is_overtaken?: boolean;
+  reductions?: Worded[];
+  warnings?: Worded[];
+  input_warnings?: Worded[];
   steps: Step[];
 }
 

@@ -45,12 +45,14 @@ const TOKEN_DIGITS: usize = 64;
 const JSON: &str = "application/json";
 
 const PAGE: [File; 1] = [("", include_str!("../page/index.html"))];
-const PARTS: [File; 9] = [
+const PARTS: [File; 11] = [
     ("office.css", include_str!("../page/office.css")),
     ("office.js", include_str!("../page/office.js")),
     ("api.js", include_str!("../page/api.js")),
     ("parts.js", include_str!("../page/parts.js")),
     ("entrance.js", include_str!("../page/entrance.js")),
+    ("figures.js", include_str!("../page/figures.js")),
+    ("plan.js", include_str!("../page/plan.js")),
     ("requests.js", include_str!("../page/requests.js")),
     ("users.js", include_str!("../page/users.js")),
     ("event.js", include_str!("../page/event.js")),
