@@ -11,6 +11,7 @@ mod launches;
 mod machines;
 mod payouts;
 mod restores;
+mod rush;
 mod straggler;
 mod users;
 
@@ -260,6 +261,7 @@ impl Operator {
             Step::ReleaseShort => self.release_short(number).boxed_local(),
             Step::Follow => self.follow(number).boxed_local(),
             Step::FollowDelayed => self.follow_delayed(number).boxed_local(),
+            Step::Rush => self.rush(number).boxed_local(),
             Step::Hold => self.hold(number).boxed_local(),
             Step::Unhold => self.unhold(number).boxed_local(),
             Step::Pause => self.pause(number).boxed_local(),

@@ -56,6 +56,8 @@ pub enum Step {
     Follow,
     /// `reconcile run --follow --delay 30m` runs while users win. Some are held during the delay.
     FollowDelayed,
+    /// One treasurer, whom nobody approves, tries to begin the event now and to end the time for reviews.
+    Rush,
     /// `payout hold` for half of the users.
     Hold,
     /// `payout unhold` for half of the held users.
@@ -138,14 +140,15 @@ const EPISODES: &[(u32, &[Step])] = {
         (1, &[Win]),
         (1, &[WinHalf, Credit]),
         (2, &[Follow]),
-        (2, &[FollowDelayed]),
+        (1, &[FollowDelayed]),
+        (1, &[FollowDelayed, Rush]),
         (2, &[Hold, WinHalf, Release]),
         (2, &[Unhold]),
         (1, &[FailPayees, WinHalf, Release, Hold, Heal]),
         (1, &[Hold, Unhold, Restore, CatchUp, Win, Release]),
         (1, &[FailOver, Hold, WinHalf, Release, Unhold, ZoneBack]),
         (1, &[Day]),
-        (2, &[NextEvent, Snapshot, WinHalf, Release]),
+        (2, &[NextEvent, Snapshot, Rush, WinHalf, Release]),
         (1, &[Abandon, NextEvent, Snapshot]),
         (2, &[Relaunch]),
         (4, &[Amend, Win, Release]),

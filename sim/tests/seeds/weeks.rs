@@ -51,6 +51,11 @@ fn holds_outlive_a_crash_and_a_restore_and_are_deleted_with_their_event() {
 }
 
 #[test]
+fn one_treasurer_neither_begins_an_event_early_nor_ends_its_reviews_even_after_a_restore() {
+    play("snapshot,restore,catch-up,rush,follow-delayed,rush,snapshot,restore,catch-up,rush");
+}
+
+#[test]
 fn an_event_outlives_its_directory_a_node_and_a_zone() {
     play("amend,undo,amend,win,lose-build,add-node,fail-over,win,release,zone-back,remove-node");
 }
