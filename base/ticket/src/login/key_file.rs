@@ -9,11 +9,11 @@ use x509_parser::oid_registry::{
     OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_PKCS1_RSAENCRYPTION, OID_SIG_ED25519,
 };
 use x509_parser::pem::Pem;
-use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::RSAPublicKey;
 
 use super::KEYS_MAX;
-use super::public_key::{Jwk, KeyError, PublicKey};
+use super::public_key::{Jwk, KeyError, PublicKey, decode};
 use crate::sign::VerifyingKey;
 
 pub const KEY_FILE_BYTES_MAX: usize = 256 << 10;
@@ -44,7 +44,7 @@ pub fn read_keys(file: &[u8]) -> Result<Vec<PublicKey>, KeyFileError> {
     let file = world::text::normalized(file);
     let text = String::from_utf8_lossy(&file);
     let text = text.trim();
-    let keys = if text.starts_with('{') {
+    let keys = if text.starts_with(['{', '[']) {
         read_json(text)?
     } else if let Ok(key) = VerifyingKey::parse(text) {
         vec![PublicKey::try_from(key)?]
@@ -60,7 +60,8 @@ pub fn read_keys(file: &[u8]) -> Result<Vec<PublicKey>, KeyFileError> {
 fn read_json(text: &str) -> Result<Vec<PublicKey>, KeyFileError> {
     let document: Value = serde_json::from_str(text)
         .map_err(|error| KeyFileError::BadJson { line: error.line(), column: error.column() })?;
-    let members = match (&document["keys"], &document["jwks_uri"]) {
+    let set = if document.is_array() { &document } else { &document["keys"] };
+    let members = match (set, &document["jwks_uri"]) {
         (Value::Array(members), _) => members.as_slice(),
         (_, Value::String(url)) => return Err(KeyFileError::Discovery(url.clone())),
         _ if document["kty"].is_string() => std::slice::from_ref(&document),
@@ -69,8 +70,7 @@ fn read_json(text: &str) -> Result<Vec<PublicKey>, KeyFileError> {
     let mut keys = Vec::new();
     let mut first_error = None;
     for member in members {
-        let jwk = Jwk::deserialize(member).map_err(|_| KeyError::Damaged);
-        match jwk.and_then(PublicKey::try_from) {
+        match read_jwk(member) {
             Ok(key) => keys.push(key),
             Err(error) => first_error = first_error.or(Some(error)),
         }
@@ -79,6 +79,29 @@ fn read_json(text: &str) -> Result<Vec<PublicKey>, KeyFileError> {
         return Err(first_error.map_or(KeyFileError::Empty, KeyFileError::Unusable));
     }
     Ok(keys)
+}
+
+/// Reads one key of a set. Many serializers write the members that a key lacks, as `null`, `""` or `[]`.
+fn read_jwk(key: &Value) -> Result<PublicKey, KeyError> {
+    let mut members = key.as_object().ok_or(KeyError::Damaged)?.clone();
+    members.retain(|_, value| !is_blank(value));
+    if let Some(id @ Value::Number(_)) = members.get_mut("kid") {
+        *id = Value::String(id.to_string());
+    }
+    let jwk = Jwk::deserialize(Value::Object(members)).map_err(|_| KeyError::Damaged)?;
+    // As in a PEM file, the rest of the chain are authorities.
+    jwk.into_key(|| key["x5c"][0].as_str().map(certified_key))
+}
+
+fn is_blank(value: &Value) -> bool {
+    value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty)
+}
+
+/// Returns the key of a certificate in base64.
+fn certified_key(certificate: &str) -> Result<PublicKey, KeyError> {
+    let der = decode(certificate)?;
+    let (_, certificate) = X509Certificate::from_der(&der).map_err(|_| KeyError::Damaged)?;
+    key_of(certificate.public_key())
 }
 
 fn read_pem(text: &str) -> Result<Vec<PublicKey>, KeyFileError> {

@@ -15,6 +15,8 @@ use crate::sign::VerifyingKey;
 const RSA_BITS: RangeInclusive<usize> = 2_048..=8_192;
 const RSA_EXPONENT_BYTES: RangeInclusive<usize> = 1..=4;
 const P256_COORDINATE_BYTES: usize = 32;
+/// Leading zero bytes that a coordinate may lack. One key in 2^31 has so many; a shorter text was cut off.
+const DROPPED_ZEROS_MAX: usize = 4;
 /// First byte of a point with both of its coordinates (SEC 1).
 const UNCOMPRESSED: u8 = 4;
 
@@ -202,40 +204,65 @@ pub(super) struct Jwk {
     d: Option<serde::de::IgnoredAny>,
 }
 
-/// Decodes base64url. Some login services pad it or use the standard alphabet.
-fn decode(text: &str) -> Result<Vec<u8>, KeyError> {
+/// Decodes base64url. Some login services pad it, break its lines or use the standard alphabet.
+pub(super) fn decode(text: &str) -> Result<Vec<u8>, KeyError> {
+    let text: String = text.split_ascii_whitespace().collect();
     let text = text.trim_end_matches('=').replace('+', "-").replace('/', "_");
     URL_SAFE_NO_PAD.decode_to_vec(text).map_err(|_| KeyError::Damaged)
+}
+
+/// Decodes a coordinate of P-256. Services that write it as a big integer drop leading zeros, or add one for the sign.
+fn coordinate(text: &str) -> Result<Vec<u8>, KeyError> {
+    let bytes = decode(text)?;
+    match (P256_COORDINATE_BYTES.checked_sub(bytes.len()), bytes.as_slice()) {
+        (Some(zeros @ ..=DROPPED_ZEROS_MAX), _) => Ok([vec![0; zeros], bytes].concat()),
+        (None, [0, unsigned @ ..]) if unsigned.len() == P256_COORDINATE_BYTES => Ok(unsigned.to_vec()),
+        _ => Err(KeyError::Damaged),
+    }
 }
 
 impl TryFrom<Jwk> for PublicKey {
     type Error = KeyError;
 
     fn try_from(jwk: Jwk) -> Result<PublicKey, KeyError> {
-        if jwk.d.is_some() {
+        jwk.into_key(|| None)
+    }
+}
+
+impl Jwk {
+    /// Returns the key that the members describe. Without its numbers, it is the one that `certified` finds.
+    pub(super) fn into_key(
+        self,
+        certified: impl FnOnce() -> Option<Result<PublicKey, KeyError>>,
+    ) -> Result<PublicKey, KeyError> {
+        if self.d.is_some() {
             return Err(KeyError::Private);
         }
-        let has_other_use = jwk.usage.is_some_and(|usage| usage != "sig");
-        let may_verify = jwk.key_ops.is_none_or(|operations| operations.iter().any(|it| it == "verify"));
+        let has_other_use = self.usage.is_some_and(|usage| usage != "sig");
+        let may_verify = self.key_ops.is_none_or(|operations| operations.iter().any(|it| it == "verify"));
         if has_other_use || !may_verify {
             return Err(KeyError::NotForSignatures);
         }
-        if jwk.kid.as_ref().is_some_and(|id| TEXT_BYTES_MAX < id.len()) {
+        if self.kid.as_ref().is_some_and(|id| TEXT_BYTES_MAX < id.len()) {
             return Err(KeyError::Damaged);
         }
-        let key = match (jwk.kty.as_str(), jwk.crv.as_str()) {
-            ("RSA", _) => PublicKey::rsa(&decode(&jwk.n)?, &decode(&jwk.e)?)?,
-            ("EC", "P-256") => {
-                PublicKey::p256(&[vec![UNCOMPRESSED], decode(&jwk.x)?, decode(&jwk.y)?].concat())?
+        let has_numbers = !self.n.is_empty() || !self.x.is_empty();
+        let certified = if has_numbers { None } else { certified() };
+        let key = match (certified, self.kty.as_str(), self.crv.as_str()) {
+            (Some(key), ..) => key?,
+            (None, "RSA", _) if self.n.is_empty() => return Err(KeyError::Damaged),
+            (None, "RSA", _) => PublicKey::rsa(&decode(&self.n)?, &decode(&self.e)?)?,
+            (None, "EC", "P-256") => {
+                PublicKey::p256(&[vec![UNCOMPRESSED], coordinate(&self.x)?, coordinate(&self.y)?].concat())?
             }
-            ("OKP", "Ed25519") => PublicKey::ed25519(&decode(&jwk.x)?)?,
+            (None, "OKP", "Ed25519") => PublicKey::ed25519(&decode(&self.x)?)?,
             _ => return Err(KeyError::UnsupportedType),
         };
-        match jwk.alg {
+        match self.alg {
             Some(name) if Algorithm::named(&name) != Some(key.algorithm()) => {
                 Err(KeyError::UnsupportedAlgorithm(name))
             }
-            _ => Ok(PublicKey { id: jwk.kid, ..key }),
+            _ => Ok(PublicKey { id: self.kid, ..key }),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tokens and key files as login services make them, and what must not pass for one.
 
 mod allowances;
+mod key_sets;
 mod names;
 
 use std::sync::LazyLock;
