@@ -9,4 +9,5 @@ mod install;
 mod metrics;
 mod office;
 mod package;
+mod protocols;
 mod setup;
