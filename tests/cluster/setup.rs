@@ -83,6 +83,33 @@ fn a_new_cluster_serves_on_the_ports_that_init_was_given() {
 }
 
 #[test]
+#[ignore = "long: network namespaces"]
+fn a_cluster_whose_name_has_only_an_ipv6_address_forms_or_says_why_not() {
+    if !tests::zones::inside("a_cluster_whose_name_has_only_an_ipv6_address_forms_or_says_why_not") {
+        return;
+    }
+    let hosts = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(hosts.path(), "127.0.0.1 localhost\n::1 six.test\n").expect("written");
+    run(Command::new("mount").args(["--bind", path(hosts.path()), "/etc/hosts"])).expect(0);
+    run(Command::new("ip").args(["link", "set", "lo", "up"])).expect(0);
+    let dir = tempfile::Builder::new().prefix("six").tempdir().expect("a temporary directory");
+    let nodes = "--node a1=six.test --node b1=six.test --node c1=six.test";
+    operate(path(dir.path()), &format!("cluster init --treasurers 1 {nodes} --base-port 7000")).expect(0);
+    let cluster = DevCluster::up_in(dir, &[]);
+    cluster.run("status").says(0, &["3 of 3 nodes serve"]);
+
+    cluster.run("dev down").expect(0);
+    let file = std::path::Path::new(cluster.dir()).join("cluster.toml");
+    let text = std::fs::read_to_string(&file).expect("readable");
+    std::fs::write(file, text.replace(r#""::""#, r#""0.0.0.0""#)).expect("written");
+    let _a1 = tests::Background::start(&mut cluster.serve("a1"));
+    for command in ["status", "doctor"] {
+        let told = cluster.run(command).out;
+        assert!(told.contains("IPv6"), "{told}");
+    }
+}
+
+#[test]
 fn a_stopped_cluster_goes_on_at_other_addresses_than_its_logs_remember() {
     let mut cluster = DevCluster::up();
     cluster.etcdctl("a1", "put kept before").expect(0);

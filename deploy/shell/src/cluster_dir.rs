@@ -27,7 +27,7 @@ pub mod ports;
 
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -99,15 +99,15 @@ pub struct ClusterDir {
 
 /// Describes a node that others reach at `host`.
 ///
-/// If `host` is an IP address, the node listens there. If it is a name, the node listens on all interfaces,
-/// because Debian resolves a machine's own name to its loopback interface.
+/// If `host` is an IP address, the node listens there. If it is a name, the node listens at all addresses
+/// of IPv6 and IPv4, because Debian resolves a machine's own name to its loopback interface.
 pub fn node(id: NodeId, host: &str, ports: Ports) -> Node {
     let ip: Option<IpAddr> = host.parse().ok();
     let address = |port| match ip {
         Some(ip) => SocketAddr::new(ip, port).to_string(),
         None => format!("{host}:{port}"),
     };
-    let listen = if ip.is_none() { Some(Ipv4Addr::UNSPECIFIED.into()) } else { None };
+    let listen = if ip.is_none() { Some(Ipv6Addr::UNSPECIFIED.into()) } else { None };
     let data_dir = PathBuf::from(id.to_string());
     Node {
         id,

@@ -3,13 +3,14 @@
 //! Invariant: a dial tries every address of its host, and one that is silent does not hide the others.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::LazyLock;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{LazyLock, Once};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
+use rustix::net::sockopt::set_ipv6_v6only;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
@@ -53,8 +54,17 @@ pub fn incoming(listener: TcpListener) -> Incoming {
     Box::pin(stream::once(connections).flatten())
 }
 
+/// Listens at an address. `::` stands for all addresses of IPv6 and IPv4, whatever the machine's settings are.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let is_everywhere = address.ip() == Ipv6Addr::UNSPECIFIED;
+    let socket = match if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() } {
+        // The kernel has no IPv6.
+        Err(_) if is_everywhere => return bind((Ipv4Addr::UNSPECIFIED, address.port()).into()),
+        socket => socket?,
+    };
+    if is_everywhere {
+        set_ipv6_v6only(&socket, false)?;
+    }
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
@@ -90,6 +100,20 @@ where
     timeout(CONNECT_TIMEOUT, dialling).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
+/// Returns a note for a refused dial of a name that has no IPv4 address: its server may listen at `0.0.0.0`.
+fn ipv6_hint(address: &str, known: &[SocketAddr], error: &io::Error) -> Option<String> {
+    let is_name = address.parse::<SocketAddr>().is_err();
+    let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+    if !(is_name && is_refused && known.iter().all(SocketAddr::is_ipv6)) {
+        return None;
+    }
+    let hint = r#"the name has only IPv6 addresses: if its node runs, set `listen = "::"` in cluster.toml"#;
+    // Nodes do not log each failed dial.
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| tracing::warn!("{address} refuses connections; {hint}"));
+    Some(hint.to_owned())
+}
+
 #[async_trait]
 impl Net for ResolvingNet {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
@@ -115,9 +139,11 @@ impl Net for ResolvingNet {
                 dialled = dial(&new, TcpStream::connect::<SocketAddr>).await;
             }
         }
-        let stream = dialled.map_err(|error| match self.names.doubt(address) {
-            Some(doubt) => io::Error::new(error.kind(), format!("{error}; {doubt}")),
-            None => error,
+        let stream = dialled.map_err(|error| {
+            match self.names.doubt(address).or_else(|| ipv6_hint(address, &known, &error)) {
+                Some(note) => io::Error::new(error.kind(), format!("{error}; {note}")),
+                None => error,
+            }
         })?;
         let peer = stream.peer_addr().ok();
         Ok(Connection::tcp(stream, peer))
@@ -178,6 +204,36 @@ mod tests {
     async fn a_dial_of_silent_addresses_times_out() {
         let error = dial_ports(&[IS_SILENT, IS_SILENT]).await.expect_err("nobody answers");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    /// A resolver that gives every name this address.
+    struct Fixed(std::net::IpAddr);
+
+    impl Resolver for Fixed {
+        fn start(&self, lookup: crate::net::Lookup) {
+            lookup.finish(Ok(vec![(self.0, 0).into()]));
+        }
+    }
+
+    /// Listens at an address, and dials it by a name that stands for `ip`.
+    async fn dial_by_name(listen: &str, ip: &str) -> io::Result<()> {
+        let listener = bind(listen.parse().expect("an address")).expect("a port");
+        let port = listener.local_addr().expect("its address").port();
+        let net = ResolvingNet::new(Fixed(ip.parse().expect("an IP address")));
+        net.connect(&format!("a1.test:{port}")).await.map(drop)
+    }
+
+    #[tokio::test]
+    async fn a_listener_at_all_addresses_is_reached_over_ipv6_and_ipv4() {
+        for ip in ["::1", "127.0.0.1"] {
+            dial_by_name("[::]:0", ip).await.expect("loopback has both addresses");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refused_dial_says_that_its_name_has_only_ipv6_addresses() {
+        let error = dial_by_name("0.0.0.0:0", "::1").await.expect_err("it listens for IPv4");
+        assert!(error.to_string().contains(r#"set `listen = "::"`"#), "{error}");
     }
 
     /// tokio 1.55's `TcpListener::bind`, through mio 1.2.5, would let only 128 connections wait.

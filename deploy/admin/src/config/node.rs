@@ -29,7 +29,7 @@ pub struct Node {
     pub cache_mb: Option<u32>,
     /// Folder for all of the node's data. A relative path starts at the folder of `cluster.toml`.
     pub data_dir: PathBuf,
-    /// IP address to listen at: `0.0.0.0` for all.
+    /// IP address to listen at: `::` for all, or `0.0.0.0` for all of IPv4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<IpAddr>,
     /// Ports to listen at, by address name, where they differ from the addresses below: `{ edge = 7001 }`.

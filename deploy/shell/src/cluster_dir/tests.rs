@@ -121,7 +121,7 @@ fn a_node_listens_at_its_address_or_for_a_name_at_all() {
     };
     check("10.0.1.1", "10.0.1.1:7000", "10.0.1.1:7000");
     check("fd00::1", "[fd00::1]:7000", "[fd00::1]:7000");
-    check("a1.example.org", "a1.example.org:7000", "0.0.0.0:7000");
+    check("a1.example.org", "a1.example.org:7000", "[::]:7000");
 }
 
 #[test]
