@@ -237,7 +237,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def respond(self, status: HTTPStatus, body: bytes, headers: dict[str, str]) -> None:
         self.send_response_only(status)
-        for name, value in {**headers, "content-length": str(len(body))}.items():
+        for name, value in {**headers, "cache-control": "no-store", "content-length": str(len(body))}.items():
             self.send_header(name, value)
         self.end_headers()
         self.wfile.write(body)

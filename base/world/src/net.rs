@@ -2,7 +2,7 @@
 //!
 //! This file only declares and re-exports. The files name each other in one direction, from top to bottom:
 //! ```text
-//!   serving     serve > accept, fast_path, body, authority > listener > port
+//!   serving     serve > accept, fast_path, body, authority, caching > listener > port
 //!   calling     fetch > web_client > http_client, dialler;  leader > directory > grpc;  tls_net, tcp > names
 //!   security    tls > certificate
 //!   limits      memory_budget, auth_throttle > connections, fair_share, proxies > source
@@ -14,6 +14,7 @@ mod auth_throttle;
 mod authority;
 mod body;
 pub mod buffers;
+mod caching;
 mod certificate;
 mod connections;
 mod dialler;
@@ -46,6 +47,7 @@ mod tunnel;
 mod web_client;
 
 pub use auth_throttle::AuthThrottle;
+pub use caching::NO_STORE;
 pub use certificate::Certificate;
 pub use connections::{IDLE_TIMEOUT_MS, Limits};
 pub use dialler::{Authorities, FetchError, UrlError, WebUrl};

@@ -1,8 +1,8 @@
 //! The one way to serve a port. Every listener's connections are accepted, timed and closed here. Their first
 //! bytes tell HTTP/1.1, HTTP/2 and gRPC apart (docs/design/edge.md).
 //!
-//! Invariant: a caller can take from others only what [`Limits`] allow. When [`serve`] returns, all its
-//! connections are closed.
+//! Invariants: a caller can take from others only what [`Limits`] allow. No cache may keep an answer, unless the
+//! service allows it. When [`serve`] returns, all its connections are closed.
 
 use std::convert::Infallible;
 use std::future::{poll_fn, ready};
@@ -30,6 +30,7 @@ use tower::ServiceExt;
 use super::accept::{FINISH_WITHIN, accept};
 use super::authority::AuthorityFilter;
 use super::body::{Answer, TimedBody, call_deadline, exceeded};
+use super::caching::{RejectionMarker, default_to_no_store};
 use super::connections::{Activity, Limits};
 use super::fast_path;
 use super::frames::PREFACE;
@@ -143,10 +144,10 @@ async fn drive(
             break;
         }
         // For hyper the connection ends with this request, which is still to be answered then.
-        let io = TokioIo::new(connection);
+        let io = TokioIo::new(RejectionMarker::new(connection));
         let mut serving = http1::Builder::new().half_close(true).serve_connection(io, calls.clone());
         let is_answered = finish(Pin::new(&mut serving), &permit).await;
-        connection = serving.into_parts().io.into_inner();
+        connection = serving.into_parts().io.into_inner().into_inner();
         if !is_answered || connection.lent.take() != Some(0) {
             return;
         }
@@ -156,7 +157,7 @@ async fn drive(
         is_http2 = gather_preface(&mut connection) => is_http2,
         _ = permit.dismissed() => return,
     };
-    let io = TokioIo::new(AuthorityFilter::new(connection, is_http2));
+    let io = TokioIo::new(AuthorityFilter::new(RejectionMarker::new(connection), is_http2));
     finish(pin!(http.serve_connection(io, calls).into_owned()), &permit).await;
 }
 
@@ -248,6 +249,7 @@ fn answer(
             None => answered.await,
         };
         correct_oversized(response.headers_mut());
+        default_to_no_store(response.headers_mut());
         if let Some(pages) = response.extensions_mut().remove::<Pages>() {
             response = response.map(|body| pages.behind(body));
         }

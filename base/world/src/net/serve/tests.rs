@@ -19,6 +19,7 @@ use super::*;
 use crate::net::accept::PAUSE_AFTER_ERROR;
 use crate::net::{FastPath, RefusalCounters, Source, Taken, incoming};
 
+mod caching;
 mod late_calls;
 mod shared_writes;
 
