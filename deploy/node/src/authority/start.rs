@@ -8,7 +8,7 @@
 //! Invariant: with two treasurers, no slot runs before a start that both have seen. Every deed that sets the
 //! timetable writes the record before it takes effect.
 
-use access::records;
+use access::records::{self, Update, Versioned};
 use admin::api::{EventRequest, Step};
 use admin::error::{OpError, Result};
 use kvsvr::api::Kv;
@@ -18,6 +18,9 @@ use ticket::id::BuildId;
 use world::UnixMs;
 
 use crate::event::record::changed_meanwhile;
+
+/// Attempts while other nodes write the record at the same time.
+const ATTEMPTS_MAX: u32 = 8;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct StartRecord {
@@ -36,9 +39,12 @@ pub(super) fn first(slots: &[SlotWindow]) -> Option<UnixMs> {
 }
 
 pub(super) async fn record(kv: &dyn Kv, build: BuildId, start_ms: UnixMs) -> Result<()> {
-    let put = records::put(key(build), &StartRecord { format: FORMAT, start_ms });
-    records::write(kv, Vec::new(), vec![put]).await?;
-    Ok(())
+    let decide = |seen: Option<Versioned<StartRecord>>| async move {
+        let record = StartRecord { format: FORMAT, start_ms };
+        let is_stored = seen.is_some_and(|seen| seen.record == record);
+        Ok(if is_stored { Update::Keep(()) } else { Update::write(record, ()) })
+    };
+    records::update(kv, &key(build), ATTEMPTS_MAX, decide, changed_meanwhile).await
 }
 
 /// A step that would let a slot run before the approved start.
