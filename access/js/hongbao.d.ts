@@ -47,6 +47,8 @@ export interface Look {
 /** The session, and the last packet. `ticket` is set until that packet is opened. */
 export interface State extends Look {
   token?: string;
+  /** The claims by which the cluster knows the user. The client learns them from a node. */
+  userClaims?: string[];
   history?: string;
   ticket?: string;
 }
@@ -184,6 +186,8 @@ export class Client {
   resources: number;
   /** Takes a token from the login service. An unopened packet stays if the user is the same. */
   logIn(token: string): void;
+  /** Says whom a token claims to be for, beside the session's user; `first` if there is none. Ask before a link logs in an `other`. */
+  userOf(token: string): 'same' | 'other' | 'first' | 'nobody';
   /** Returns the nodes' time. Count down by it, because phones' clocks are often wrong. */
   now(): number;
   /** Returns the event's name, brand, timetable, limits and terms. It needs no token. */

@@ -1,7 +1,8 @@
 // The client of hongbao's API for apps. hongbao.d.ts documents what it exports.
 //
 // Invariants: a ticket is saved before the caller hears of it, and stays until an open has a final answer. No shake is
-// sent before the time that nodes ask for. No WeChat bill is made unless the app can confirm it.
+// sent before the time that nodes ask for. No WeChat bill is made unless the app can confirm it. No answer changes whose
+// session it is.
 //
 // Except in `fetchRequest`, it needs only ECMAScript 2019 and `setTimeout`, so it also runs in a mini program.
 
@@ -13,7 +14,7 @@ const EVENT = 'v1/event';
 const SHAKE = 'v1/shake';
 const OPEN = 'v1/open';
 const PAYOUT = 'v1/payout';
-const HEADERS_READ = ['date', 'session-token', 'hongbao-level', 'hongbao-interval-ms', 'hongbao-begin-in-ms'];
+const HEADERS_READ = ['date', 'cache-control', 'session-token', 'hongbao-level', 'hongbao-interval-ms', 'hongbao-begin-in-ms'];
 
 const TIMEOUT_MS = 10000;
 const RETRY_FIRST_MS = 1000;
@@ -35,6 +36,10 @@ const GROUPS_CHANGE_EVERY_MS = 3600000;
 /** First bytes of the tokens in which the user's number follows, and the characters that hold both. */
 const NUMBERED_FORMATS = [2, 3, 4];
 const NUMBERED_LENGTH = 12;
+/** The layout of a countersignature, in bytes (base/ticket/src/countersign.rs). */
+const COUNTERSIGNATURE = { session: 49, allowance: 4, mac: 16, formatWithAllowance: 4 };
+/** Claims that differ between two logins of one user. */
+const LOGIN_CLAIMS = ['iat', 'exp', 'nbf', 'jti', 'nonce', 'auth_time', 'sid', 'at_hash', 'allowance'];
 const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 
 /** @type {Api.Clock} */
@@ -57,11 +62,11 @@ export class Client {
   /** @param {Api.Options} options */
   constructor(options) {
     if (!Array.isArray(options.edges) || !options.edges.length) throw new TypeError('edges must list an address');
-    const { token, history, ticket, sponsor, page, kind } = options.saved || {};
+    const { token, userClaims, history, ticket, sponsor, page, kind } = options.saved || {};
     this.options = options;
     this.clock = options.clock || DEVICE_CLOCK;
     /** @type {Api.State} */
-    this.state = { token, history, ticket, sponsor, page, kind };
+    this.state = { token, userClaims, history, ticket, sponsor, page, kind };
     this.resources = 0;
     this.edges = options.edges.map((url) => ({ url: url.replace(/\/?$/, '/'), level: 0, levelAt: 0 }));
     /** The edge that gets all calls until it fails. */
@@ -82,13 +87,28 @@ export class Client {
   /** @param {string} text */
   logIn(text) {
     // No header can carry other characters, and the last user's session must not stand in for such a token.
-    const token = /^[!-~]+$/.test(text.trim()) ? text.trim() : undefined;
-    const last = this.state.token || '';
-    // A countersigned token ends with the original.
-    if (token && last.endsWith(token)) return;
-    const isSameUser = token && userOf(token) === userOf(last);
-    this.update(isSameUser ? { token } : { token, history: undefined, ticket: undefined });
+    const token = /^[!-~]+$/.test(text.trim()) ? originalOf(text.trim()) : undefined;
+    if (token === originalOf(this.state.token || '')) return;
+    if (token && this.userOf(token) === 'same') this.update({ token, userClaims: this.userClaims() });
+    else this.update({ token, userClaims: undefined, history: undefined, ticket: undefined });
     this.hasHeldTicket = Boolean(this.state.ticket);
+  }
+
+  /** @type {Api.Client['userOf']} */
+  userOf(text) {
+    // A link can put one user's countersignature before another's token, so `logIn` drops it.
+    const token = originalOf(text.trim());
+    const last = this.state.token || '';
+    if (!namesUser(token)) return 'nobody';
+    if (!namesUser(last)) return 'first';
+    const hasNumbers = numberOf(token) && numberOf(last);
+    const isSame = hasNumbers ? numberOf(token) === numberOf(last) : agree(claimsOf(token), claimsOf(last), this.userClaims());
+    return isSame ? 'same' : 'other';
+  }
+
+  /** Returns the claims by which the cluster knows this user, once a node has countersigned one of the user's tokens. */
+  userClaims() {
+    return userClaimsOf(this.state.token || '') || this.state.userClaims;
   }
 
   now() {
@@ -267,7 +287,7 @@ export class Client {
       timeoutMs: TIMEOUT_MS,
     });
     const answer = response && answerOf(response);
-    if (answer) this.noteHeaders(edge, answer.headers, token);
+    if (answer) this.noteHeaders(edge, answer.headers, token, Boolean(body));
     if (answer && !answer.json.error) return answer;
     const refusal = new Refusal(answer ? answer.json.error : { code: 'no_answer', message: 'No node answered.', retryable: true });
     if (refusal.retryable) this.leave(edge);
@@ -277,9 +297,10 @@ export class Client {
   /**
    * @param {Edge} edge
    * @param {Record<string, string>} headers
-   * @param {string} [token] The request's token. An answer to a request without one may come from a cache.
+   * @param {string | undefined} token The request's token. An answer to a request without one may come from a cache.
+   * @param {boolean} isPost
    */
-  noteHeaders(edge, headers, token) {
+  noteHeaders(edge, headers, token, isPost) {
     // A date is always somewhat old, so the highest lead is the best, unless the device's clock was set since.
     const aheadMs = Date.parse(headers.date) - this.clock.now();
     const bestMs = this.aheadMs === undefined ? -Infinity : this.aheadMs;
@@ -288,8 +309,10 @@ export class Client {
     this.intervalMs = Math.max(INTERVAL_MIN_MS, Number(headers['hongbao-interval-ms']) || 0);
     edge.level = Number(headers['hongbao-level']) || 0;
     edge.levelAt = this.clock.now();
-    // The user may have logged in again meanwhile.
-    if (headers['session-token'] && token === this.state.token) this.update({ token: headers['session-token'] });
+    // A cache may have kept another user's answer, and the user may have logged in again meanwhile.
+    const told = headers['session-token'];
+    const isFresh = isPost || /no-store/.test(headers['cache-control']);
+    if (told && isFresh && originalOf(told) === originalOf(this.state.token || '')) this.update({ token: told });
   }
 
   /** @param {Edge} edge */
@@ -364,7 +387,7 @@ function splitMix(value) {
  */
 function answerOf(response) {
   if (typeof response.body !== 'string') throw new TypeError('the request function must return the body as text');
-  const json = parseJson(response.body);
+  const json = parse(JSON.parse, response.body);
   const isOurs = json && (json.error ? typeof json.error.retryable === 'boolean' : response.status === 200);
   if (!isOurs) return undefined;
   /** @type {Record<string, string>} */
@@ -384,10 +407,10 @@ function confirmationOf(payout) {
   return payout.purses.map((purse) => purse.confirmation).find(Boolean);
 }
 
-/** @param {string} text */
-function parseJson(text) {
+/** Returns what `parser` makes of a text, or undefined if the text is malformed. */
+function parse(/** @type {(text: string) => any} */ parser, /** @type {string} */ text) {
   try {
-    return JSON.parse(text);
+    return parser(text);
   } catch {
     return undefined;
   }
@@ -410,15 +433,66 @@ function bytesOf(text) {
 function numberOf(token) {
   const [format, ...number] = bytesOf(token.slice(0, NUMBERED_LENGTH));
   if (!NUMBERED_FORMATS.includes(format) || !number.length) return undefined;
-  return `0x${number.map((byte) => byte.toString(16).padStart(2, '0')).join('')}`;
+  return `0x${number.map(hexOf).join('')}`;
+}
+
+/** Writes a big-endian number in decimal. Safari 13 has no BigInt. */
+function decimalOf(/** @type {number[]} */ bytes) {
+  const digits = [0];
+  for (let carry of bytes) {
+    for (let place = 0; place < digits.length || carry > 0; place += 1) {
+      carry += 256 * (digits[place] || 0);
+      digits[place] = carry % 10;
+      carry = Math.floor(carry / 10);
+    }
+  }
+  return digits.reverse().join('');
+}
+
+const hexOf = (/** @type {number} */ byte) => byte.toString(16).padStart(2, '0');
+/** Decodes UTF-8. Mini programs have no `TextDecoder`. */
+const textOf = (/** @type {number[]} */ bytes) => parse(decodeURIComponent, bytes.map((byte) => `%${hexOf(byte)}`).join('')) || '';
+/** Returns a token without its countersignature. */
+const originalOf = (/** @type {string} */ token) => token.slice(token.lastIndexOf('~') + 1);
+const namesUser = (/** @type {string} */ token) => Boolean(numberOf(token) || claimsOf(token));
+
+/**
+ * Returns the claims of a JSON Web Token. Numbers become strings, because long ids would lose digits.
+ * @param {string} token
+ * @returns {Record<string, unknown> | undefined}
+ */
+function claimsOf(token) {
+  /** @type {string} */
+  const json = textOf(bytesOf(originalOf(token).split('.')[1] || ''));
+  return parse(JSON.parse, json.replace(/("(?:[^"\\]|\\.)*")|[-\d][-+.\deE]*/g, (number, string) => string || `"${number}"`));
 }
 
 /**
- * Returns a value that is the same for all sessions of one user, or the token if it names no user.
+ * Returns the claims that hold the id which a node has countersigned, with or without its issuer's prefix.
  * @param {string} token
  */
-function userOf(token) {
-  if (!token.includes('.')) return numberOf(token) || token;
-  const claims = parseJson(String.fromCharCode(...bytesOf(token.split('.')[1])));
-  return (claims && claims.sub) || token;
+function userClaimsOf(token) {
+  const claims = claimsOf(token);
+  if (!claims || token === originalOf(token)) return undefined;
+  const { session, allowance, mac, formatWithAllowance } = COUNTERSIGNATURE;
+  const bytes = bytesOf(token.split('~')[0]);
+  const name = textOf(bytes.slice(bytes[0] === formatWithAllowance ? session + allowance : session, -mac));
+  const id = name || decimalOf(bytesOf(token.slice(0, NUMBERED_LENGTH)).slice(1));
+  const spellings = [id, id.replace(/^[a-z\d]+:/i, '')];
+  const names = Object.keys(claims).filter((claim) => spellings.some((spelling) => spelling === claims[claim]));
+  if (names.includes('sub')) return ['sub'];
+  return names.length ? names : undefined;
+}
+
+/**
+ * Returns true if two tokens name one user. Without `names` it goes by `sub`, or else by all that outlasts a login.
+ * @param {Record<string, unknown> | undefined} one
+ * @param {Record<string, unknown> | undefined} other
+ * @param {string[]} [names]
+ */
+function agree(one, other, names) {
+  if (!one || !other) return false;
+  const lasting = Object.keys({ ...one, ...other }).filter((name) => !LOGIN_CLAIMS.includes(name));
+  const compared = names || (lasting.includes('sub') ? ['sub'] : lasting);
+  return ['iss', ...compared].every((name) => JSON.stringify(one[name]) === JSON.stringify(other[name]));
 }

@@ -29,7 +29,7 @@ use access_client::wire::{
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -120,9 +120,12 @@ struct Reply {
     has_packet: bool,
 }
 
-/// Headers of every reply.
-const HEADERS: [(&str, &str); 2] =
-    [("content-type", "application/json"), ("access-control-allow-origin", "*")];
+/// Headers of every reply. A reply is one user's, and may carry that user's session token.
+const HEADERS: [(&str, &str); 3] = [
+    ("content-type", "application/json"),
+    ("access-control-allow-origin", "*"),
+    ("cache-control", net::NO_STORE),
+];
 
 fn reply(status: StatusCode, body: &impl Serialize) -> Reply {
     let body = serde_json::to_vec(body).expect("answers are plain data");
@@ -276,11 +279,8 @@ impl Edge {
         source: Source,
         time: (UnixMs, Duration),
     ) -> Result<Caller, Refusal> {
-        let words = authorization.and_then(|value| value.split_first_chunk::<7>());
-        let token =
-            words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer ")).map(|(_, token)| token);
-        let (session, renewed) = self.session(token, source, time)?;
-        Ok(Caller { user: session.owner(), event: session.event, allowance: session.allowance, renewed })
+        let (session, renewed) = self.session(authorization.and_then(bearer_token), source, time)?;
+        Ok(Caller::of(&session, renewed))
     }
 
     /// Checks a token. Returns its session, and the countersigned token if the signature had to be checked.
@@ -403,6 +403,10 @@ struct Caller {
 }
 
 impl Caller {
+    fn of(session: &Session, renewed: Option<String>) -> Caller {
+        Caller { user: session.owner(), event: session.event, allowance: session.allowance, renewed }
+    }
+
     fn participant(&self) -> Participant {
         Participant { user: self.user, event: self.event, allowance: self.allowance }
     }
@@ -412,14 +416,24 @@ impl FromRequestParts<Arc<Edge>> for Caller {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Caller, Refusal> {
-        let authorization = parts.headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
+        let token = parts.headers.get(header::AUTHORIZATION).and_then(|value| bearer_token(value.as_bytes()));
         let source = parts.extensions.get().copied().unwrap_or_default();
-        let caller = edge.authenticate(authorization, source, edge.clock.read())?;
+        let (session, mut renewed) = edge.session(token, source, edge.clock.read())?;
+        if renewed.is_none() && parts.method == Method::GET {
+            // A client learns from it who its user is, also if another client has shown this token before.
+            renewed = token.and_then(|token| edge.sessions.countersign_bare(token, &session));
+        }
+        let caller = Caller::of(&session, renewed);
         if let Some(connection) = parts.extensions.get::<net::Caller>() {
             connection.set_user(Some(caller.user.id.0));
         }
         Ok(caller)
     }
+}
+
+fn bearer_token(authorization: &[u8]) -> Option<&[u8]> {
+    let (scheme, token) = authorization.split_first_chunk::<7>()?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then_some(token)
 }
 
 async fn shake(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Reply {
@@ -428,10 +442,6 @@ async fn shake(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Rep
 
 async fn open(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Reply {
     edge.answer_open(caller, read_body(body).and_then(|body| read_ticket(&body))).await
-}
-
-fn uncached(reply: Reply) -> Response {
-    ([(header::CACHE_CONTROL, "no-store")], reply).into_response()
 }
 
 fn read_body(body: Body) -> Result<Bytes, Refusal> {

@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use http::header::CACHE_CONTROL;
 use http::{Method, StatusCode};
 use serde::Serialize;
 use ticket::control;
+use ticket::countersign::without_countersignature;
 use ticket::digest::Digest;
 use ticket::id::{PacketId, UserId};
 use ticket::manifest::Signed;
@@ -25,7 +27,7 @@ use ticket::seal::Sealed;
 use ticket::sign::{Signature, VerifyingKey};
 use ticket::token;
 use world::Clock;
-use world::net::{Answer, HttpClient, HttpError, Net};
+use world::net::{Answer, HttpClient, HttpError, NO_STORE, Net};
 
 use crate::decide::{CallError, NodeView, RETRY_AFTER, header, order, pause, read, served};
 use crate::priority::Class;
@@ -144,10 +146,16 @@ impl Session {
         self.token = token.trim_end().to_owned();
     }
 
-    fn hear(&mut self, answer: &Result<Answer, HttpError>) {
+    /// Notes what an answer says about the session. `is_read` is true for a `GET`, which a cache may have answered.
+    fn hear(&mut self, answer: &Result<Answer, HttpError>, is_read: bool) {
         if let Ok(Answer { headers, .. }) = answer {
             self.interval = Duration::from_millis(header(headers, INTERVAL).unwrap_or(0));
-            if let Some(token) = header(headers, SESSION_TOKEN) {
+            let is_unstored =
+                || header::<String>(headers, CACHE_CONTROL).is_some_and(|it| it.contains(NO_STORE));
+            if let Some(token) = header::<String>(headers, SESSION_TOKEN)
+                && without_countersignature(&token) == without_countersignature(&self.token)
+                && (!is_read || is_unstored())
+            {
                 self.token = token;
             }
         }
@@ -358,12 +366,13 @@ impl<T: Transport> Client<T> {
             nodes.sort_by_key(|node| Some(*node) != again);
             for node in nodes {
                 let user = session.user;
+                let is_read = body.is_empty();
                 let body = body.clone();
                 let request = Request { user, node, path, body, token: &session.token, range: range.clone() };
                 let answer = self.transport.send(&request).await;
                 let uptime = self.clock.uptime();
                 self.nodes[node].hear(&answer, uptime);
-                session.hear(&answer);
+                session.hear(&answer, is_read);
                 match read(&answer) {
                     Err(CallError::Unknown) => {
                         may_be_done = true;

@@ -96,6 +96,8 @@ impl Transport for Links {
                     && !token.is_empty()
                 {
                     headers.insert(SESSION_TOKEN, token);
+                    headers
+                        .insert(http::header::CACHE_CONTROL, HeaderValue::from_static(world::net::NO_STORE));
                 }
                 let heartbeat = Duration::from_millis(welcome.heartbeat_ms);
                 OpenLink { link, token: token.to_owned(), heartbeat, used_at: now }

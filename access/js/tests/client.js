@@ -8,7 +8,17 @@ import { Client, connectAt, phaseAt } from '../hongbao.js';
 const ok = (json, headers = {}) => ({ status: 200, headers, body: JSON.stringify(json) });
 const refusal = (status, code, more) => ({ ...ok({ error: { code, retryable: status === 503, ...more } }), status });
 const payout = (purse) => ok({ enabled: true, needs_withdrawal: true, refresh_after_ms: 20000, purses: [purse] });
-const jwt = (sub, serial) => `e30.${Buffer.from(JSON.stringify({ sub, serial })).toString('base64url')}.s`;
+const withClaims = (json) => `e30.${Buffer.from(json).toString('base64url')}.s`;
+const jwt = (sub, serial) => withClaims(JSON.stringify({ sub, serial }));
+
+/** Returns a token as a node countersigns it for a user's number or name. */
+function countersigned(token, id, allowance) {
+  const isNamed = typeof id === 'string';
+  const session = Buffer.alloc(allowance ? 53 : 49, 1);
+  session[0] = allowance ? 4 : 2 + Number(isNamed);
+  if (!isNamed) session.writeBigUInt64BE(id, 1);
+  return `${Buffer.concat([session, Buffer.from(isNamed ? id : ''), Buffer.alloc(16)]).toString('base64url')}~${token}`;
+}
 
 const LOST = null;
 const BUSY = refusal(503, 'overloaded');
@@ -113,16 +123,61 @@ test('a new token keeps the ticket only for the same user', () => {
   }
 });
 
+for (const [user, id, first, same, other] of [
+  ['a number', 7n, '{"sub":"app","uid":7,"n":1}', '{"sub":"app","uid":"7","n":2}', '{"sub":"app","uid":8,"n":1}'],
+  ['a long number', 1873459921034567681n, '{"uid":1873459921034567681}', '{"uid":1873459921034567681,"n":2}', '{"uid":1873459921034567680}'],
+  ['a prefixed name', 'wx:王芳', '{"sub":"a","openid":"王芳"}', '{"sub":"b","openid":"\\u738b芳"}', '{"sub":"a","openid":"王方"}'],
+  ['an id at one issuer', 7n, '{"iss":"a","sub":"7"}', '{"iss":"a","sub":"7","n":2}', '{"iss":"b","sub":"7"}'],
+]) {
+  test(`the client knows its user by ${user}, through logins that no node has seen`, () => {
+    for (const allowance of [undefined, 3]) {
+      const saved = { token: countersigned(withClaims(first), id, allowance), ticket: 'T' };
+      scripted([], saved).client.logIn(withClaims(same));
+      const { client } = scripted([], saved);
+      assert.equal(client.state.ticket, 'T');
+      assert.equal(client.userOf(withClaims(first)), 'same');
+      client.logIn(withClaims(other));
+      assert.equal(client.state.ticket, undefined);
+    }
+  });
+}
+
+test('without a word from a node and without sub, the claims that outlast a login name the user', () => {
+  const { client } = scripted([], { token: withClaims('{"uid":"7","iat":1}') });
+  assert.equal(client.userOf(withClaims('{"uid":"7","iat":2}')), 'same');
+  assert.equal(client.userOf(withClaims('{"uid":"8","iat":1}')), 'other');
+  assert.equal(client.userOf('stale'), 'nobody');
+});
+
+test('a countersignature that comes with a login counts for nothing', () => {
+  const { client } = scripted([], { token: countersigned(jwt('7', 1), 7n) });
+  assert.equal(client.userOf(countersigned(jwt('8', 1), 7n)), 'other');
+  client.logIn(countersigned(jwt('7', 2), 8n));
+  assert.equal(client.state.token, jwt('7', 2));
+});
+
 test('a countersigned token replaces only the one that was sent', async () => {
-  const signed = (token) => ok({ packets: [] }, { 'session-token': token });
-  const { client, sent } = scripted([signed('first'), signed('late')]);
+  const signed = (token) => ok({ packets: [] }, { 'session-token': token, 'cache-control': 'no-store' });
+  const { client, sent } = scripted([signed('first~token'), signed('late~token')]);
   await client.packets();
   const listing = client.packets();
   client.logIn('newer');
   await listing;
-  assert.deepEqual(sent('authorization'), ['Bearer token', 'Bearer first']);
+  assert.deepEqual(sent('authorization'), ['Bearer token', 'Bearer first~token']);
   assert.equal(client.state.token, 'newer');
 });
+
+for (const [answer, call, headers, token] of [
+  ['that a cache may have kept', 'packets', { 'session-token': 'head~token' }, 'token'],
+  ['for another user', 'shake', { 'session-token': 'head~other', 'cache-control': 'no-store' }, 'token'],
+  ['to a POST, which older nodes do not mark,', 'shake', { 'session-token': 'head~token' }, 'head~token'],
+]) {
+  test(`an answer ${answer} leaves the token as ${token}`, async () => {
+    const { client } = scripted([ok({}, headers)]);
+    await client[call]();
+    assert.equal(client.state.token, token);
+  });
+}
 
 test('a list brings back a lost ticket, but not one that was opened since', async () => {
   const listed = ok({ packets: [], won: { ticket: 'T', history: 'H' } });

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 use access_client::priority::Class;
 use access_client::wire::{INTERVAL, LEVEL};
 use axum::extract::Request;
-use axum::http::Method;
 use axum::middleware::Next;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use ticket::rules::Degrade;
@@ -181,7 +180,7 @@ pub(super) async fn admitted(State(edge): State<Arc<Edge>>, request: Request, ne
     let is_grpc = method.is_some();
     let class = match request.uri().path() {
         _ if request.method() == Method::OPTIONS => None,
-        "/healthz" | EVENT_PATH => None,
+        "/healthz" | EVENT_PATH | page::ENTRANCE => None,
         path if page::FILES.iter().any(|file| file.path == path) => None,
         "/v1/open" => Some(Class::Open),
         "/v1/shake" => Some(Class::Shake),

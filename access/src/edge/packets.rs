@@ -61,10 +61,10 @@ pub(super) async fn list(
     State(edge): State<Arc<Edge>>,
     caller: Caller,
     query: Result<Query<PageQuery>, QueryRejection>,
-) -> Response {
+) -> Reply {
     let listed = match query {
         Ok(Query(PageQuery { after, events })) => edge.packets_of(caller.participant(), events, &after).await,
         Err(error) => Err(bad_request(format!("The query is not valid: {error}."))),
     };
-    uncached(answer(caller.renewed, listed))
+    answer(caller.renewed, listed)
 }

@@ -8,13 +8,17 @@ use std::future::ready;
 use std::sync::LazyLock;
 
 use access_client::wire::PublicState;
+use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get};
+use axum::routing::{MethodRouter, get, post};
 use serde_json::json;
 use ticket::campaign::Picture;
+use ticket::limits::JWT_LEN_MAX;
 use ticket::manifest::Roster;
+use world::net::NO_STORE;
 
+use super::{Body, Refusal, bad_request, read_body};
 use crate::announcement::PublicFacts;
 
 /// A file of the page, compiled into the program.
@@ -65,6 +69,12 @@ pub(super) static FILES: LazyLock<Vec<PageFile>> = LazyLock::new(|| {
     ]
 });
 const FRAME: &str = "/frame.html";
+/// Path to which a login service posts a form with the token. Browsers record addresses in their history, but no forms.
+pub(super) const ENTRANCE: &str = "/enter";
+/// Room for a token and a few other fields.
+const FORM_LEN_MAX: usize = JWT_LEN_MAX + 1_024;
+/// The element of [`INDEX`] in which the page finds that form.
+const FORM_PLACE: &str = r#"<script type="text/plain" id="form">"#;
 
 /// `child-src` covers the frame, and the service worker where a browser does not count it among the scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; connect-src 'self'; \
@@ -77,7 +87,25 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Vec<(&'static str, M
         let tag = format!("\"{}\"", &blake3::hash(file.text.as_bytes()).to_hex()[..16]);
         (file.path, get(move |headers: HeaderMap| ready(serve(&headers, file, &tag))))
     };
-    FILES.iter().copied().map(route).collect()
+    let entrance = post(enter).layer(DefaultBodyLimit::max(FORM_LEN_MAX));
+    FILES.iter().copied().map(route).chain([(ENTRANCE, entrance)]).collect()
+}
+
+/// Returns the page with the posted form in it. The page treats its token like that of a link.
+async fn enter(body: Body) -> Result<Response, Refusal> {
+    let body = read_body(body)?;
+    // None of these can end the element that holds them.
+    let is_encoded = |byte: u8| byte.is_ascii_alphanumeric() || b"*-._~%+=&".contains(&byte);
+    let form = std::str::from_utf8(&body).ok().filter(|form| form.bytes().all(is_encoded));
+    let form = form.ok_or_else(|| bad_request("The body is not a URL-encoded form.".to_owned()))?;
+    let head = [
+        (header::CONTENT_TYPE, HTML),
+        (header::CACHE_CONTROL, NO_STORE),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::REFERRER_POLICY, "no-referrer"),
+    ];
+    Ok((head, INDEX.replace(FORM_PLACE, &format!("{FORM_PLACE}{form}"))).into_response())
 }
 
 /// Returns a file, unless the browser already has this version. Browsers revalidate each time, so the files

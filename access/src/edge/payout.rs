@@ -58,14 +58,14 @@ impl Edge {
     }
 }
 
-pub(super) async fn show(State(edge): State<Arc<Edge>>, Caller { user, renewed, .. }: Caller) -> Response {
-    uncached(answer(renewed, edge.payout(user).await))
+pub(super) async fn show(State(edge): State<Arc<Edge>>, Caller { user, renewed, .. }: Caller) -> Reply {
+    answer(renewed, edge.payout(user).await)
 }
 
 pub(super) async fn withdraw(
     State(edge): State<Arc<Edge>>,
     Caller { user, renewed, .. }: Caller,
     body: Body,
-) -> Response {
-    uncached(answer(renewed, edge.withdraw(user, body).await))
+) -> Reply {
+    answer(renewed, edge.withdraw(user, body).await)
 }

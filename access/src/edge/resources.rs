@@ -218,7 +218,6 @@ impl Edge {
         let mut headers = HeaderMap::new();
         let begin_in_ms = begins.since(self.clock.now()).as_millis().to_string();
         for (name, value) in [
-            (header::CACHE_CONTROL, "private, no-cache"),
             (header::ETAG, &*tag),
             (SIGNATURE, signature.trim_end()),
             (BEGIN, &*begin_in_ms),

@@ -74,6 +74,12 @@ impl Sessions {
         Ok((session, Some(self.countersigner.countersign(token, &session))))
     }
 
+    /// Countersigns the token that has proved `session`, unless it has a countersignature.
+    pub fn countersign_bare(&self, token: &[u8], session: &Session) -> Option<String> {
+        let token = std::str::from_utf8(token.trim_ascii()).ok()?;
+        (without_countersignature(token) == token).then(|| self.countersigner.countersign(token, session))
+    }
+
     /// Checks a token's signature, if `source` has attempts left.
     fn verify(
         &self,

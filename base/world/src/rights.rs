@@ -179,6 +179,7 @@ const ROWS: &[Row] = &[
     row(Edge, Anybody, "GET", &["/v1/openapi.json", "/notices.js"]),
     row(Edge, Anybody, "OPTIONS", &["/v1/openapi.json", "/v1/payout"]),
     row(Edge, Anybody, "GET", &["/", "/page.css", "/page.js", "/worker.js", "/frame.html"]),
+    row(Edge, Anybody, "POST", &["/enter"]),
     row(Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),
 
     row(Link, Anybody, "Request", &["hello"]),

@@ -135,3 +135,22 @@ async fn a_call_goes_from_zone_to_zone_until_it_is_settled_and_a_shake_is_made_o
         assert_eq!(call(answers, open_for_s).await, (outcome.to_owned(), asked.to_vec()), "{answers:?}");
     }
 }
+
+#[test]
+fn a_session_takes_only_its_own_token_and_none_that_a_cache_may_have_kept() {
+    let countersigned = |token: &str| format!("{}~{token}", "A".repeat(87));
+    for (told, caching, is_read, is_taken) in [
+        ("own", "no-store", true, true),
+        ("own", "", false, true),
+        ("own", "", true, false),
+        ("other", "no-store", true, false),
+        ("other", "", false, false),
+    ] {
+        let headers = [(SESSION_TOKEN, countersigned(told)), (CACHE_CONTROL, caching.to_owned())];
+        let headers = headers.into_iter().map(|(name, value)| (name, value.parse().expect("text"))).collect();
+        let mut session = Session::new("own".to_owned());
+        session.hear(&Ok(Answer { status: StatusCode::NOT_FOUND, headers, body: Bytes::new() }), is_read);
+        let expected = if is_taken { countersigned("own") } else { "own".to_owned() };
+        assert_eq!(session.token, expected, "{told}, {caching:?}, read: {is_read}");
+    }
+}

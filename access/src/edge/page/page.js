@@ -7,7 +7,7 @@ import { Refusal } from '../../../js/hongbao.js';
 import { goToRules, showBrand } from './brand.js';
 import { closeDialog, element, fill, isBusy, isDialogOpen, jittered, named, on, openDialog, sleep, whileBusy } from './dom.js';
 import { fillFrame, illustrate, preDownload } from './media.js';
-import { attempt, client, goToLogin, hasSession, known, logInIfNeeded, loginUrl, session, takeToken } from './session.js';
+import { askAboutOffer, attempt, client, goToLogin, hasSession, known, logInIfNeeded, loginUrl, session, takeToken } from './session.js';
 import { language, moneyText, retryText, text } from './texts.js';
 import { followEvent, learnPhase, phase, readEvent } from './timetable.js';
 import { followPacket, list, listUntilAnswered, refreshMoney, showMoney, watchMoney, withdraw } from './winnings.js';
@@ -242,6 +242,7 @@ async function start() {
   for (const place of document.querySelectorAll('[data-text]')) {
     place.textContent = String(text[/** @type {keyof typeof text} */ (place.getAttribute('data-text'))]);
   }
+  await askAboutOffer();
   const reading = readEvent();
   await Promise.race([reading, sleep(BRAND_WITHIN_MS)]);
   lastPhase = phase;

@@ -1,20 +1,23 @@
 // The user's session: the client, what outlives a reload, and the way to the login service and back.
 //
-// Invariants: no token stays in the address. A login that fails never sends the user round in circles.
+// Invariants: no token stays in the address. Only the user changes the session to another user's. A login that fails
+// never sends the user round in circles.
 
 import { Client, Refusal, fetchRequest } from '../../../js/hongbao.js';
-import { emit } from './dom.js';
+import { element, emit } from './dom.js';
 
 /** @import { Chances, Payout, PublicEvent, State } from '../../../js/hongbao.js' */
 /** @typedef {{ version: number, files: { name: string, digest: string, size_bytes: number, type: string }[] }} Picked */
 
 const STORE = 'hongbao';
+/** The end of the path at which the edge takes a form with a token. */
+const ENTRANCE = '/enter';
 /** Time after a visit to the login service in which only the user starts another. */
 const LOGIN_PAUSE_MS = 60000;
 
 export const isWeChat = /MicroMessenger/i.test(navigator.userAgent);
 
-/** @type {State & { picked?: Picked, loginAt?: number }} The values that outlive a reload. */
+/** @type {State & { picked?: Picked, loginAt?: number, offered?: string }} The values that outlive a reload. */
 export const kept = stored() || {};
 
 /** @type {{ event?: PublicEvent, chances?: Chances, payout?: Payout }} The node's last answers. */
@@ -58,15 +61,42 @@ export function keep(changes) {
 export const hasSession = () => Boolean(client.state.token) && !session.isRefused;
 export const loginUrl = () => known.event && known.event.login_url;
 
-/** Moves a token from the address, where it would be forwarded with the link, to the client. */
+/**
+ * Takes the token that came in the address, where it would be forwarded with the link, or in a posted form. Another
+ * user's token is only offered: anybody can send such a link, and would get what this user wins.
+ */
 export function takeToken() {
-  const token = new URLSearchParams(location.hash.slice(1)).get('token');
-  if (!token) return;
-  client.logIn(token);
-  // WeChat may share the address at which a page was loaded, whatever the page has made of it since.
-  session.isLeaving = isWeChat && keep({});
-  if (session.isLeaving) location.replace(location.origin + location.pathname);
-  else history.replaceState(null, '', location.pathname);
+  const form = element('form').textContent;
+  const isPosted = location.pathname.endsWith(ENTRANCE);
+  const token = new URLSearchParams(form || location.hash.slice(1)).get('token') || '';
+  if (!token && !isPosted) return;
+  const user = client.userOf(token);
+  if (user === 'other') keep({ offered: token });
+  else if (user !== 'nobody') client.logIn(token);
+  const address = location.origin + (isPosted ? location.pathname.replace(/[^/]*$/, '') : location.pathname);
+  // WeChat may share the address at which a page was loaded, whatever the page has made of it since. A reload would
+  // post the form again.
+  session.isLeaving = (isWeChat || isPosted) && keep({});
+  if (session.isLeaving) location.replace(address);
+  else history.replaceState(null, '', address);
+}
+
+/** Asks whether to change to the user whose token is offered, if there is one. The question is asked once. */
+export async function askAboutOffer() {
+  const { offered } = kept;
+  if (!offered) return;
+  keep({ offered: undefined });
+  element('main').hidden = true;
+  element('unopened').hidden = !client.state.ticket;
+  element('offer').hidden = false;
+  element('stay').focus();
+  const isAccepted = await new Promise((answer) => {
+    element('stay').onclick = () => answer(false);
+    element('switch').onclick = () => answer(true);
+  });
+  if (isAccepted) client.logIn(offered);
+  element('offer').hidden = true;
+  element('main').hidden = false;
 }
 
 /** Goes to the login service, which sends the user back with a token. */

@@ -81,3 +81,19 @@ async fn the_page_is_asked_for_once_and_runs_nothing_but_its_own_files() {
         assert_eq!((status, &*text), (StatusCode::NOT_MODIFIED, ""));
     }
 }
+
+#[tokio::test]
+async fn a_posted_token_returns_in_a_page_that_no_cache_keeps() {
+    let scene = Scene::new(|_| {}).await;
+    let form = format!("token={}", "a".repeat(JWT_LEN_MAX));
+    let (status, headers, page) = ask(&scene.router, ("POST", "/enter"), &[], form.as_bytes()).await;
+    assert_eq!(status, StatusCode::OK);
+    assert_eq!(headers[header::CACHE_CONTROL], "no-store");
+    assert!(String::from_utf8(page).expect("text").contains(&format!(r#"id="form">{form}</script>"#)));
+}
+
+#[tokio::test]
+async fn a_posted_form_brings_no_markup_into_the_page() {
+    let scene = Scene::new(|_| {}).await;
+    check_refused(scene.send("POST", "/enter", None, b"token=</script><h1>").await, 400, "bad_request");
+}

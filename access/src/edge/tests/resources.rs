@@ -67,7 +67,7 @@ async fn the_manifest_is_signed_and_says_when_to_begin() {
     publish(&scene, roll_out).await;
     let (status, headers, body) = get(&scene, path, &[]).await;
     assert_eq!(status, 200);
-    assert_eq!(headers[header::CACHE_CONTROL], "private, no-cache");
+    assert_eq!(headers[header::CACHE_CONTROL], "no-store");
     let text = |name: &str| headers[name].to_str().expect("text").to_owned();
     let signature: Signature = text("hongbao-signature").parse().expect("a signature");
     let signer = publisher().verifying_key();

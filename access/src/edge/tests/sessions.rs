@@ -168,6 +168,18 @@ async fn the_first_answer_of_a_session_brings_the_token_for_all_others() {
     assert_eq!([renewed(&scene, &first).await, renewed(&scene, &second).await], [None, None]);
 }
 
+#[tokio::test]
+async fn a_read_brings_the_countersigned_token_also_to_a_second_client() {
+    let scene = Scene::new(|_| {}).await;
+    let bare = scene.token(USER);
+    let countersigned = renewed(&scene, &bare).await.expect("its signature was checked");
+    for (token, expected) in [(&bare, countersigned.strip_prefix("Bearer ")), (&countersigned, None)] {
+        let token = [("authorization", token.as_str())];
+        let (_, headers, _) = ask(&scene.router, ("GET", "/v1/resources/manifest"), &token, b"").await;
+        assert_eq!(headers.get(SESSION_TOKEN).map(|token| token.to_str().expect("text")), expected);
+    }
+}
+
 /// Changes what the store says of sessions, until the node knows.
 pub(super) async fn change(scene: &Scene, change: impl FnOnce(&mut SessionRecord)) {
     let known = || scene.edge.node.status.load().sessions.clone().expect("the node knows sessions");
