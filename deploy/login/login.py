@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A login service for users inside WeChat (docs/apps/wechat.md). It turns WeChat's codes into session tokens.
 
-    web page       GET /login -> WeChat -> GET /callback -> the campaign's page, with #token=...
+    web page       GET /login -> WeChat -> GET /callback -> a form that posts the token to the campaign's page
     mini program   wx.login -> POST /wx-login -> {"token": ...}
     nodes          GET /jwks
 
@@ -12,6 +12,7 @@ Replace `Allowances` with your own risk and task systems.
 import argparse
 import contextlib
 import hashlib
+import html
 import json
 import secrets
 import sqlite3
@@ -23,7 +24,7 @@ from http import HTTPStatus
 from http.client import HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit
 from urllib.request import urlopen
 
 import jwt
@@ -45,6 +46,15 @@ TRY_AGAIN = "登录未完成，请重试。 The login did not finish: try again.
 BUSY = "暂时无法登录，请稍后再试。 You cannot log in just now: try again in a moment."
 BLOCKED = "此账号无法参加活动。 This account cannot take part."
 SNAPSHOT = "请点击“使用完整服务”。 This is WeChat's preview: choose the full service."
+
+# A browser keeps every address in its history, also those of redirects. It does not keep what a form posts.
+HAND_OVER = """<!doctype html>
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<form method="post" action="{action}">
+  <input type="hidden" name="token" value="{token}"><noscript><button>继续 Continue</button></noscript>
+</form>
+<script>document.forms[0].submit()</script>
+"""
 
 
 class Rejection(Exception):
@@ -170,6 +180,7 @@ class Server(ThreadingHTTPServer):
     request_queue_size = 1024
     url: str
     page_url: str | None
+    token_in_address: bool
     wechat: WeChat
     allowances: Allowances
     signer: Signer
@@ -211,18 +222,26 @@ class Handler(BaseHTTPRequestHandler):
         self.respond(HTTPStatus.FOUND, {"location": location, "set-cookie": cookie})
 
     def callback(self) -> None:
-        """Send the browser back to the page. The token is in the fragment, which reaches no server's log."""
+        """Send the browser back to the page, with a token if the callback is its own."""
         query = dict(parse_qsl(urlsplit(self.path).query))
         # Python's cookie parser gives up at the first odd cookie of another application on this domain.
         cookies = [cookie.strip() for cookie in self.headers.get("cookie", "").split(";")]
         is_own = "state" in query and f"{STATE_COOKIE}={query['state']}" in cookies
-        # A forwarded or reloaded callback returns without a token, and the page starts a new login.
-        fragment = ""
         if is_own and "code" in query:
             with contextlib.suppress(BadCode):
                 openid = self.server.wechat.openid("/sns/oauth2/access_token", code=query["code"])
-                fragment = f"#token={self.server.token(openid)}"
-        self.respond(HTTPStatus.FOUND, {"location": f"{self.server.page_url}{fragment}"})
+                self.hand_over(self.server.token(openid))
+                return
+        # A forwarded or reloaded callback returns without a token, and the page starts a new login.
+        self.respond(HTTPStatus.FOUND, {"location": str(self.server.page_url)})
+
+    def hand_over(self, token: str) -> None:
+        page = str(self.server.page_url)
+        if self.server.token_in_address:
+            self.respond(HTTPStatus.FOUND, {"location": f"{page}#token={token}"})
+        else:
+            form = HAND_OVER.format(action=html.escape(urljoin(page, "enter")), token=html.escape(token))
+            self.respond(HTTPStatus.OK, {"content-type": "text/html; charset=utf-8"}, form)
 
     def wx_login(self) -> None:
         match self.read_json():
@@ -246,10 +265,15 @@ class Handler(BaseHTTPRequestHandler):
     def respond(self, status: HTTPStatus, headers: dict[str, str], text: str = "") -> None:
         body = text.encode()
         self.send_response_only(status)  # `send_response` would log the code.
-        for name, value in {**headers, "cache-control": "no-store", "content-length": str(len(body))}.items():
+        for name, value in {**headers, "content-length": str(len(body))}.items():
             self.send_header(name, value)
         self.end_headers()
         self.wfile.write(body)
+
+    def end_headers(self) -> None:
+        """Keep every answer out of caches, also the errors that `http.server` sends by itself."""
+        self.send_header("cache-control", "no-store")
+        super().end_headers()
 
 
 def serve(options: argparse.Namespace) -> None:
@@ -262,6 +286,7 @@ def serve(options: argparse.Namespace) -> None:
     with Server((options.host, options.port), Handler) as server:
         server.url = options.url.rstrip("/")
         server.page_url = options.page_url
+        server.token_in_address = options.token_in_address
         server.wechat = WeChat(options.app_id, secret, open_url, api_url)
         server.signer = Signer(options.key_file, options.url, options.audience)
         server.allowances = Allowances(options.database)
@@ -301,6 +326,7 @@ def main() -> None:
     option = commands.choices["serve"].add_argument
     option("--url", type=web_url, required=True, help="public address of this service, and issuer of its tokens")
     option("--page-url", type=web_url, help="address of the campaign's page; leave it out for a mini program")
+    option("--token-in-address", action="store_true", help="redirect to PAGE#token=..., which browsers' history keeps")
     option("--app-id", required=True, help="AppID of the service account or mini program")
     option("--secret-file", type=Path, required=True, help="file with its AppSecret")
     option("--key-file", type=Path, required=True, help="private Ed25519 key in PEM, which signs the tokens")
