@@ -2,6 +2,7 @@
 
 mod allowances;
 mod balancer;
+mod caches;
 mod http2_authority;
 mod issuers;
 mod lossy_clients;

@@ -4,6 +4,7 @@
 //! With `HONGBAO_SCREENSHOTS=docs/page` it also makes the pictures of the documentation.
 
 mod campaign;
+mod links;
 mod login;
 mod phones;
 mod withdrawal;
@@ -239,11 +240,11 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     };
     let logged_in = format!("{{ ...JSON.parse(localStorage.hongbao), token: '{}' }}", jwt("7", 1));
     browser.run(&format!("localStorage.hongbao = JSON.stringify({logged_in})"));
-    for (user, has_packet) in [("7", true), ("8", false)] {
-        browser.call("Page.navigate", json!({ "url": "about:blank" }));
-        let (address, _) = page.split_once('#').expect("it has a session");
-        browser.visit(&format!("{address}#token={}", jwt(user, 2)), "en");
-        assert_eq!(browser.run("won.open"), has_packet, "user {user}");
-    }
+    let (address, _) = page.split_once('#').expect("it has a session");
+    browser.call("Page.navigate", json!({ "url": "about:blank" }));
+    browser.visit(&format!("{address}#token={}", jwt("7", 2)), "en");
+    assert_eq!(browser.run("won.open"), true);
+    links::follow(&mut browser, &format!("{address}#token={}", jwt("8", 2)), "switch");
+    assert_eq!(browser.run("won.open"), false);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

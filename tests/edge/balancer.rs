@@ -24,8 +24,7 @@ struct Site {
 }
 
 fn header<'a>(answer: &'a Answer, name: &str) -> Option<&'a str> {
-    let mut headers = answer.head.lines().filter_map(|line| line.split_once(": "));
-    headers.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    answer.headers(name).first().copied()
 }
 
 impl Site {
@@ -107,6 +106,15 @@ impl Site {
         assert_eq!(self.nginx.post("/v1/shake", countersigned, "{}").0, 200);
     }
 
+    fn check_every_answer_says_once_how_it_may_be_cached(&self) {
+        let token = self.login.token(1, 1);
+        let too_large = self.nginx.ask("POST /v1/shake", &token, &" ".repeat(3 * TOKEN_BYTES_MAX));
+        assert_eq!((too_large.status, too_large.headers("cache-control")), (413, vec!["no-store"]));
+        for (request, caching) in [("GET /v1/resources/manifest", "no-store"), ("GET /page.js", "no-cache")] {
+            assert_eq!(self.nginx.ask(request, &token, "").headers("cache-control"), [caching], "{request}");
+        }
+    }
+
     fn check_grpc_is_served(&self) {
         let mut curl = self.nginx.endpoint.curl("/hongbao.link.v1.Calls/Shake");
         curl.args(["--data-binary", "@-", "--header", "content-type: application/grpc"]);
@@ -132,6 +140,7 @@ fn nginx_carries_the_calls_of_users_to_their_nodes() {
     site.check_a_repeated_shake_brings_the_same_ticket();
     site.check_connections_to_nodes_are_kept();
     site.check_the_longest_token_passes_both_ways();
+    site.check_every_answer_says_once_how_it_may_be_cached();
     site.check_grpc_is_served();
     site.check_a_node_of_another_authority_gets_no_request();
 }

@@ -119,8 +119,9 @@ fn stops_after_a_failed_login(party: &mut Party) {
     let address = format!("https://{}/", party.cluster.field("a1", "edge"));
     party.steer(&format!("session login-url {address}?app=7"));
     let browser = &mut party.browser;
+    browser.run("localStorage.hongbao = JSON.stringify({ token: 'stale' })");
     browser.call("Page.navigate", json!({ "url": "about:blank" }));
-    browser.call("Page.navigate", json!({ "url": format!("{address}#token=stale") }));
+    browser.call("Page.navigate", json!({ "url": address }));
     browser.until(&format!("{STATUS}?.startsWith('你还没有登录') && login.offsetHeight > 0"));
     let query = browser.run("[...new URLSearchParams(location.search)]");
     assert_eq!(query, json!([["app", "7"], ["return_to", address]]));

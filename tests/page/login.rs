@@ -106,4 +106,9 @@ fn a_link_without_a_token_leads_through_the_sample_login_to_a_paid_packet() {
     let fen = wechat_pay.received(OPENID);
     assert_eq!(amount, format!("¥{}.{:02}", fen / 100, fen % 100));
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
+
+    let history = browser.into_history();
+    assert!(history.contains("/callback?code="), "the history is recorded");
+    let (_, signature) = token.rsplit_once('.').expect("a JSON Web Token");
+    assert!(!history.contains(signature), "the token is in the browser's history");
 }

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -37,6 +38,8 @@ def ask(port: int, url: str, cookie: str = "", body: str | None = None) -> Answe
 
 
 class SampleLogin(unittest.TestCase):
+    OPTIONS = ""
+
     @classmethod
     def setUpClass(cls) -> None:
         cls.dir = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
@@ -47,7 +50,7 @@ class SampleLogin(unittest.TestCase):
         subprocess.run("openssl genpkey -algorithm ed25519 -out key".split(), cwd=cls.dir, check=True)
         serve = (
             f"serve --port 0 --url {URL} --page-url {PAGE} --app-id wx1 --secret-file secret --key-file key "
-            f"--audience gala/spring --wechat-url http://127.0.0.1:{cls.wechat.server_port}"
+            f"--audience gala/spring --wechat-url http://127.0.0.1:{cls.wechat.server_port} {cls.OPTIONS}"
         )
         process = subprocess.Popen(SAMPLE + serve.split(), cwd=cls.dir, stderr=subprocess.PIPE, text=True)
         cls.enterClassContext(process)
@@ -65,6 +68,14 @@ class SampleLogin(unittest.TestCase):
         self.assertTrue(callback.startswith(f"{URL}/callback?"), callback)
         return callback, 'other={"a": 1}; ' + started.headers["set-cookie"].partition(";")[0]
 
+    def handed_token(self, answer: Answer) -> str:
+        """Return the token that the answer to a callback brings to the page; empty if there is none."""
+        if answer.status == 302:
+            self.assertEqual(answer.headers["location"], PAGE)
+            return ""
+        self.assertIn(f'<form method="post" action="{PAGE}enter">', answer.text)
+        return re.search(r'name="token" value="(.*?)"', answer.text)[1]
+
     def wx_login(self, interface: str = MINI_PROGRAM) -> Answer:
         return ask(self.port, "/wx-login", body=json.dumps({"code": self.wechat.new_code(interface)}))
 
@@ -73,8 +84,7 @@ class SampleLogin(unittest.TestCase):
         return jwt.decode(token, key, algorithms=["EdDSA"], audience="gala/spring", issuer=URL)
 
     def test_a_browser_returns_to_the_configured_page_with_its_openid(self) -> None:
-        page, _, token = ask(self.port, *self.authorize()).headers["location"].partition("#token=")
-        self.assertEqual(page, PAGE)
+        token = self.handed_token(ask(self.port, *self.authorize()))
         self.assertEqual(self.claims(token)["sub"], self.wechat.openid)
         self.assertNotIn("allowance", self.claims(token))
 
@@ -82,8 +92,16 @@ class SampleLogin(unittest.TestCase):
         callback, own = self.authorize()
         _, other = self.authorize()
         for cookie, gets_token in [("", False), (other, False), (own, True), (own, False)]:
-            page, _, token = ask(self.port, callback, cookie).headers["location"].partition("#token=")
-            self.assertEqual((page, bool(token)), (PAGE, gets_token))
+            self.assertEqual(bool(self.handed_token(ask(self.port, callback, cookie))), gets_token)
+
+    def test_no_cache_may_keep_any_answer(self) -> None:
+        answers = [ask(self.port, path) for path in ("/login", "/callback", "/jwks", "/none")]
+        answers += [ask(self.port, *self.authorize()), self.wx_login(), self.wx_login(WEB)]
+        with contextlib.closing(HTTPConnection("127.0.0.1", self.port)) as connection:
+            connection.request("PUT", "/jwks")
+            answers.append(connection.getresponse())
+        for answer in answers:
+            self.assertEqual(answer.headers.get_all("cache-control"), ["no-store"], answer.status)
 
     def test_a_mini_program_gets_the_current_allowance_and_no_session_key(self) -> None:
         for packets in (0, 3):
@@ -114,6 +132,15 @@ class SampleLogin(unittest.TestCase):
         moved = (self.dir / "login.db").rename(self.dir / "moved.db")
         self.addCleanup(moved.rename, self.dir / "login.db")
         self.assertEqual(self.wx_login().status, 503)
+
+
+class TokenInAddress(SampleLogin):
+    OPTIONS = "--token-in-address"
+
+    def handed_token(self, answer: Answer) -> str:
+        page, _, token = answer.headers["location"].partition("#token=")
+        self.assertEqual(page, PAGE)
+        return token
 
 
 if __name__ == "__main__":
