@@ -33,6 +33,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from jwt.algorithms import OKPAlgorithm
 
 TOKEN_SECONDS = 30 * 60  # Short, because a lowered allowance counts only once the user's older tokens have expired.
+FORM_MARK = "form"  # Ends the state of a page that takes its token by a form.
 STATE_SECONDS = 5 * 60  # WeChat's codes last as long.
 STATE_COOKIE = "login_state"
 WECHAT_SECONDS_MAX = 5
@@ -180,7 +181,6 @@ class Server(ThreadingHTTPServer):
     request_queue_size = 1024
     url: str
     page_url: str | None
-    token_in_address: bool
     wechat: WeChat
     allowances: Allowances
     signer: Signer
@@ -214,7 +214,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def login(self) -> None:
         """Send the browser to WeChat. The cookie keeps a forwarded callback from logging its reader in."""
-        state = secrets.token_hex()  # WeChat allows only letters and digits.
+        takes_form = ("token_by", "form") in parse_qsl(urlsplit(self.path).query)
+        # WeChat allows only letters and digits.
+        state = secrets.token_hex() + (FORM_MARK if takes_form else "")
         cookie = f"{STATE_COOKIE}={state}; Max-Age={STATE_SECONDS}; HttpOnly; SameSite=Lax"
         if self.server.url.startswith("https:"):
             cookie += "; Secure"
@@ -230,18 +232,19 @@ class Handler(BaseHTTPRequestHandler):
         if is_own and "code" in query:
             with contextlib.suppress(BadCode):
                 openid = self.server.wechat.openid("/sns/oauth2/access_token", code=query["code"])
-                self.hand_over(self.server.token(openid))
+                self.hand_over(self.server.token(openid), by_form=query["state"].endswith(FORM_MARK))
                 return
         # A forwarded or reloaded callback returns without a token, and the page starts a new login.
         self.respond(HTTPStatus.FOUND, {"location": str(self.server.page_url)})
 
-    def hand_over(self, token: str) -> None:
+    def hand_over(self, token: str, *, by_form: bool) -> None:
+        """Bring the token to the page. A form keeps it out of the browser's history, but not every page takes one."""
         page = str(self.server.page_url)
-        if self.server.token_in_address:
-            self.respond(HTTPStatus.FOUND, {"location": f"{page}#token={token}"})
-        else:
+        if by_form:
             form = HAND_OVER.format(action=html.escape(urljoin(page, "enter")), token=html.escape(token))
             self.respond(HTTPStatus.OK, {"content-type": "text/html; charset=utf-8"}, form)
+        else:
+            self.respond(HTTPStatus.FOUND, {"location": f"{page}#token={token}"})
 
     def wx_login(self) -> None:
         match self.read_json():
@@ -286,7 +289,6 @@ def serve(options: argparse.Namespace) -> None:
     with Server((options.host, options.port), Handler) as server:
         server.url = options.url.rstrip("/")
         server.page_url = options.page_url
-        server.token_in_address = options.token_in_address
         server.wechat = WeChat(options.app_id, secret, open_url, api_url)
         server.signer = Signer(options.key_file, options.url, options.audience)
         server.allowances = Allowances(options.database)
@@ -326,7 +328,6 @@ def main() -> None:
     option = commands.choices["serve"].add_argument
     option("--url", type=web_url, required=True, help="public address of this service, and issuer of its tokens")
     option("--page-url", type=web_url, help="address of the campaign's page; leave it out for a mini program")
-    option("--token-in-address", action="store_true", help="redirect to PAGE#token=..., which browsers' history keeps")
     option("--app-id", required=True, help="AppID of the service account or mini program")
     option("--secret-file", type=Path, required=True, help="file with its AppSecret")
     option("--key-file", type=Path, required=True, help="private Ed25519 key in PEM, which signs the tokens")

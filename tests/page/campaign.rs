@@ -124,7 +124,7 @@ fn stops_after_a_failed_login(party: &mut Party) {
     browser.call("Page.navigate", json!({ "url": address }));
     browser.until(&format!("{STATUS}?.startsWith('你还没有登录') && login.offsetHeight > 0"));
     let query = browser.run("[...new URLSearchParams(location.search)]");
-    assert_eq!(query, json!([["app", "7"], ["return_to", address]]));
+    assert_eq!(query, json!([["app", "7"], ["return_to", address], ["token_by", "form"]]));
 }
 
 fn is_previewed(party: &mut Party) {

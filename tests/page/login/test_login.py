@@ -38,7 +38,7 @@ def ask(port: int, url: str, cookie: str = "", body: str | None = None) -> Answe
 
 
 class SampleLogin(unittest.TestCase):
-    OPTIONS = ""
+    QUERY = "&token_by=form"
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -50,7 +50,7 @@ class SampleLogin(unittest.TestCase):
         subprocess.run("openssl genpkey -algorithm ed25519 -out key".split(), cwd=cls.dir, check=True)
         serve = (
             f"serve --port 0 --url {URL} --page-url {PAGE} --app-id wx1 --secret-file secret --key-file key "
-            f"--audience gala/spring --wechat-url http://127.0.0.1:{cls.wechat.server_port} {cls.OPTIONS}"
+            f"--audience gala/spring --wechat-url http://127.0.0.1:{cls.wechat.server_port}"
         )
         process = subprocess.Popen(SAMPLE + serve.split(), cwd=cls.dir, stderr=subprocess.PIPE, text=True)
         cls.enterClassContext(process)
@@ -62,7 +62,7 @@ class SampleLogin(unittest.TestCase):
 
     def authorize(self) -> tuple[str, str]:
         """Return the callback to which WeChat sends a browser, and that browser's cookies."""
-        started = ask(self.port, "/login?return_to=https://elsewhere.example/")
+        started = ask(self.port, f"/login?return_to=https://elsewhere.example/{self.QUERY}")
         self.assertTrue(started.headers["location"].endswith("#wechat_redirect"))
         callback = ask(self.wechat.server_port, started.headers["location"]).headers["location"]
         self.assertTrue(callback.startswith(f"{URL}/callback?"), callback)
@@ -135,7 +135,7 @@ class SampleLogin(unittest.TestCase):
 
 
 class TokenInAddress(SampleLogin):
-    OPTIONS = "--token-in-address"
+    QUERY = ""
 
     def handed_token(self, answer: Answer) -> str:
         page, _, token = answer.headers["location"].partition("#token=")

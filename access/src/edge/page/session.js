@@ -103,6 +103,8 @@ export async function askAboutOffer() {
 export function goToLogin() {
   const address = new URL(String(loginUrl()));
   address.searchParams.set('return_to', location.origin + location.pathname + location.search);
+  // A login service cannot tell otherwise that this page takes a posted token.
+  address.searchParams.set('token_by', 'form');
   keep({ loginAt: Date.now() });
   session.isLeaving = true;
   location.replace(address.href);
