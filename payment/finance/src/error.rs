@@ -83,7 +83,8 @@ pub(crate) fn wrong_file(file: &str, message: impl Into<String>, hint: &str) -> 
 }
 
 fn unreadable(file: &str, error: &ReadError) -> String {
-    printable(&format!("{file}:{}: {error}", error.place.line))
+    let cell = error.place.cell.as_ref().map(|cell| format!("cell {cell}: ")).unwrap_or_default();
+    printable(&format!("{file}:{}: {cell}{error}", error.place.line))
 }
 
 pub(crate) fn damaged(cause: impl Into<Box<dyn Error + Send + Sync>>) -> FinanceError {

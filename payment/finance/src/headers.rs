@@ -62,6 +62,11 @@ pub fn create(
     TableFile::create(path, kind, Layout { sheet: layout.sheet, columns: &columns })
 }
 
+/// Returns true if a text is the header `english`, in either language.
+pub(crate) fn is_name_of(english: &str, text: &str) -> bool {
+    text == english || CHINESE.contains(&(english, text))
+}
+
 fn chinese<'a>(table: &str, name: &'a str) -> &'a str {
     // Chinese has one word for a bank's accounts, and another for a ledger's.
     if table == "ledger" && name == "account" {

@@ -11,6 +11,7 @@ pub mod bank_results;
 pub mod error;
 mod headers;
 pub mod ledger;
+pub mod list_summary;
 pub mod orders;
 pub mod payees;
 pub mod payments_file;

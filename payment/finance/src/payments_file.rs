@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use payment::reconcile::statement::Reference;
 use sheet::grid::Grid;
+use sheet::review::{Purpose, Review};
 use sheet::row::Row;
 use ticket::id::BuildId;
 use world::text::printable;
@@ -48,6 +49,7 @@ pub struct Reading {
     pub is_of_account: bool,
     pub complaints: Vec<Complaint>,
     unknown_columns: BTreeSet<String>,
+    review: Review,
 }
 
 impl Reading {
@@ -58,14 +60,16 @@ impl Reading {
         self.unknown_columns.extend(header.unknown.iter().take(room).map(|(_, name)| name.clone()));
     }
 
-    /// Names the columns that were not read, if there are any.
+    /// Returns the warnings, one a line: of columns that were not read, and of doubtful cells.
     pub fn warning(&self, file: &str) -> Option<String> {
         let names: Vec<&str> = self.unknown_columns.iter().map(String::as_str).collect();
         let text = format!(
             "{file}: unknown columns are not read: {}; a --profile can map or ignore them",
             names.join(", ")
         );
-        (!names.is_empty()).then(|| printable(&text))
+        let mut lines = Vec::from_iter((!names.is_empty()).then(|| printable(&text)));
+        lines.extend(self.review.warnings.iter().map(|warning| warning.describe(file)));
+        (!lines.is_empty()).then(|| lines.join("\n"))
     }
 }
 
@@ -130,8 +134,9 @@ impl<'p> PaymentsFile<'p> {
             };
             reading.complaints.extend(seen.err());
         };
-        let read = self.grid.read(&|row| self.header(row).is_some(), &mut see_row);
-        read.map_err(|source| FinanceError::Unreadable { file: self.name.clone(), source })?;
+        let read = self.grid.read(Purpose::Record, &|row| self.header(row).is_some(), &mut see_row);
+        reading.review =
+            read.map_err(|source| FinanceError::Unreadable { file: self.name.clone(), source })?;
         if !has_header {
             return Err(FinanceError::NoHeader { file: self.name.clone() });
         }

@@ -7,9 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::Value;
-use sheet::error::{Fault, Place};
-use sheet::grid::Grid;
-use sheet::number::is_scientific;
+use sheet::check::Meaning;
+use sheet::error::{Fault, Place, ReadError};
+use sheet::grid::{self, Grid};
+use sheet::number::is_digits;
+use sheet::review::{Purpose, Review};
 use sheet::row::Row;
 use sheet::table::FileKind;
 use sheet::words::key;
@@ -17,24 +19,31 @@ use ticket::user::Login;
 use world::text::grouped;
 
 use crate::error::{FinanceError, Result, wrong_file};
-use crate::payees::exact_text;
+use crate::headers;
+use crate::list_summary::ListSummary;
 use crate::payments_file::{self, Complaint, RowPlace};
 use crate::profile::{Field, Profile};
 
 pub const USERS_MAX: usize = 1_000_000;
 
-/// Reads the users of a file, in its order and with their repeats.
-pub fn load(path: &Path) -> Result<Vec<Login>> {
+#[derive(Debug)]
+pub struct UserList {
+    /// Different users, in ascending order.
+    pub users: Vec<Login>,
+    pub summary: ListSummary,
+}
+
+pub fn load(path: &Path) -> Result<UserList> {
     parse(path, payments_file::load(path)?)
 }
 
-fn parse(path: &Path, bytes: Vec<u8>) -> Result<Vec<Login>> {
+fn parse(path: &Path, bytes: Vec<u8>) -> Result<UserList> {
     let file = path.display().to_string();
     let grid = Grid::open(bytes)
         .map_err(|source| FinanceError::Unreadable { file: file.as_str().into(), source })?;
-    let users = match (&grid, FileKind::of(path).ok()) {
-        (Grid::Text(text), Some(FileKind::JsonLines)) => read_lines(&file, text, user_in_json)?,
-        (Grid::Text(text), None) => read_lines(&file, text, user_in_line)?,
+    let (mut users, review) = match (&grid, FileKind::of(path).ok()) {
+        (Grid::Text(text), Some(FileKind::JsonLines)) => (read_json(&file, text)?, Review::default()),
+        (Grid::Text(text), None) => read_lines(&file, text)?,
         _ => read_table(&file, &grid)?,
     };
     if users.is_empty() {
@@ -47,13 +56,15 @@ fn parse(path: &Path, bytes: Vec<u8>) -> Result<Vec<Login>> {
             "split it",
         ));
     }
-    Ok(users)
+    users.sort_unstable();
+    users.dedup();
+    Ok(UserList { summary: ListSummary::new(&file, review, users.len()), users })
 }
 
-fn read_lines(file: &str, text: &str, user_in: fn(&str) -> Result<Login, Fault>) -> Result<Vec<Login>> {
+fn read_json(file: &str, text: &str) -> Result<Vec<Login>> {
     let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     let read = |(number, line): (usize, &str)| {
-        user_in(line).map_err(|fault| FinanceError::Unreadable {
+        user_in_json(line).map_err(|fault| FinanceError::Unreadable {
             file: file.into(),
             source: fault.at(Place::line(number)),
         })
@@ -65,15 +76,21 @@ fn login(id: &str) -> Result<Login, Fault> {
     id.parse::<Login>().map_err(|error| Fault::new(error.to_string(), "correct it"))
 }
 
-fn user_in_line(line: &str) -> Result<Login, Fault> {
-    if line.contains([',', '，', ';', '\t', ' ']) || line.starts_with(['"', '\'', '{']) {
-        let hint = "write one bare id in each line, or use a .csv or .jsonl file with the column user";
-        return Err(Fault::new("the line may hold more than an id", hint));
+fn user_in_line(row: &Row) -> Result<Login, Complaint> {
+    let is_more =
+        |line: &str| line.contains([',', '，', ';', '\t', ' ']) || line.starts_with(['"', '\'', '{']);
+    if row.texts().any(|(_, line)| is_more(line)) {
+        let message = "the line may hold more than an id; write one bare id in each line, or use a .csv or .jsonl \
+                       file with the column user";
+        return Err(RowPlace::of(row, None).at(0, message));
     }
-    if is_scientific(line) {
-        return Err(Fault::new("a spreadsheet has rounded this id", "export the ids again as text"));
-    }
-    login(line)
+    user_in_cell(row, 0, Meaning::User)
+}
+
+fn user_in_cell(row: &Row, column: usize, meaning: Meaning) -> Result<Login, Complaint> {
+    let complaint = |why: String| RowPlace::of(row, None).at(column, why);
+    let id = row.exact(column, meaning).map_err(complaint)?.unwrap_or_default();
+    id.parse::<Login>().map_err(|error| complaint(format!("{error}; correct it")))
 }
 
 fn user_in_json(line: &str) -> Result<Login, Fault> {
@@ -96,22 +113,30 @@ fn user_columns(row: &Row) -> Vec<usize> {
 /// A table that is being read. Each sheet begins with a header, or has only one column.
 #[derive(Default)]
 struct Table {
-    users: Vec<Login>,
     /// The sheet of the last row; `None` before the first row.
     sheet: Option<Option<Arc<str>>>,
     /// The column that this sheet's header gives to users.
     column: Option<usize>,
+    /// The fields of that header in a text file.
+    fields: Option<usize>,
+    /// True if that header is the one of `export winners`.
+    is_of_winners: bool,
 }
 
 impl Table {
-    fn add(&mut self, row: &Row) -> Result<(), Complaint> {
+    /// Returns the user of a row; `None` for a header.
+    fn user(&mut self, row: &Row) -> Result<Option<Login>, Complaint> {
         let place = RowPlace::of(row, None);
         if self.sheet.replace(row.sheet.clone()).as_ref() != Some(&row.sheet) {
             let columns = user_columns(row);
+            self.is_of_winners = row.texts().any(|(_, name)| headers::is_name_of("packet_id", name));
             self.column = columns.first().copied();
             match columns[..] {
                 [] => {}
-                [_] => return Ok(()),
+                [_] => {
+                    self.fields = row.fields;
+                    return Ok(None);
+                }
                 [_, second, ..] => {
                     return Err(place.at(second, "an earlier column names users too; remove one"));
                 }
@@ -126,71 +151,58 @@ impl Table {
                 );
             }
         };
-        let id = exact_text(row, column).map_err(|why| place.at(column, why))?;
-        let user = id.parse::<Login>().map_err(|error| place.at(column, format!("{error}; correct it")))?;
-        self.users.push(user);
-        Ok(())
+        let stray = row.texts().find(|(at, text)| *at != column && is_digits(text));
+        if let Some((stray, _)) = stray.filter(|_| self.fields == Some(1)) {
+            return Err(
+                place.at(stray, "this may be a second id, or a part of the first; give it a row or a header")
+            );
+        }
+        let meaning = if self.is_of_winners { Meaning::ExportedUser } else { Meaning::User };
+        user_in_cell(row, column, meaning).map(Some)
     }
 }
 
-fn read_table(file: &str, grid: &Grid) -> Result<Vec<Login>> {
-    let mut table = Table::default();
-    let mut complaint = None;
-    let mut see = |row: &Row| {
-        if complaint.is_none() && table.users.len() <= USERS_MAX {
-            complaint = table.add(row).err();
+/// The users of a file, up to its first complaint.
+#[derive(Default)]
+struct Collected {
+    users: Vec<Login>,
+    complaint: Option<Complaint>,
+}
+
+impl Collected {
+    fn add(&mut self, read: impl FnOnce() -> Result<Option<Login>, Complaint>) {
+        if self.complaint.is_none() && self.users.len() <= USERS_MAX {
+            match read() {
+                Ok(user) => self.users.extend(user),
+                Err(complaint) => self.complaint = Some(complaint),
+            }
         }
-    };
-    let read = grid.read(&|row| row.cells.len() > 1, &mut see);
-    let unreadable = |source| FinanceError::Unreadable { file: file.into(), source };
-    read.map_err(unreadable)?;
-    payments_file::refuse(file, Vec::from_iter(complaint))?;
-    grid.check_all_rows_count().map_err(unreadable)?;
-    Ok(table.users)
+    }
+
+    fn finish(self, file: &str, review: Result<Review, ReadError>) -> Result<(Vec<Login>, Review)> {
+        payments_file::refuse(file, Vec::from_iter(self.complaint))?;
+        let review = review.map_err(|source| FinanceError::Unreadable { file: file.into(), source })?;
+        Ok((self.users, review))
+    }
+}
+
+fn read_lines(file: &str, text: &str) -> Result<(Vec<Login>, Review)> {
+    let mut collected = Collected::default();
+    let review =
+        grid::read_lines(text, Purpose::Choice, &mut |row| collected.add(|| user_in_line(row).map(Some)));
+    collected.finish(file, review)
+}
+
+fn read_table(file: &str, grid: &Grid) -> Result<(Vec<Login>, Review)> {
+    let names_users = |row: &Row| row.cells.len() > 1 && !user_columns(row).is_empty();
+    // Without such a header, any delimiter that splits a row shows that it holds more than an id.
+    let has_header = grid.has_header(&names_users);
+    let is_header = |row: &Row| if has_header { names_users(row) } else { row.cells.len() > 1 };
+    let mut table = Table::default();
+    let mut collected = Collected::default();
+    let review = grid.read(Purpose::Choice, &is_header, &mut |row| collected.add(|| table.user(row)));
+    collected.finish(file, review)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_form_gives_the_same_exact_ids() {
-        for (name, text) in [
-            ("bots.txt", "\u{feff}007\r\n\r\n1873459921034567681 \r\n张三"),
-            ("bots.csv", "007\n1873459921034567681\n张三\n"),
-            ("bots.csv", "score;用户\n1;'007\n2;\"'1873459921034567681\"\n3;张三\n"),
-            ("bots.jsonl", "{\"user\":\"007\"}\n{\"user\":1873459921034567681}\n{\"user_id\":\"张三\"}"),
-        ] {
-            let users = parse(Path::new(name), text.into()).expect(text);
-            let ids: Vec<String> = users.iter().map(Login::to_string).collect();
-            assert_eq!(ids, ["007", "1873459921034567681", "张三"], "{text}");
-        }
-    }
-
-    #[test]
-    fn a_workbook_with_a_row_filtered_out_is_refused() {
-        let mut workbook = rust_xlsxwriter::Workbook::new();
-        let sheet = workbook.add_worksheet();
-        sheet.write_column(0, 0, ["user", "ada", "bot"]).expect("written");
-        sheet.set_row_hidden(2).expect("hidden");
-        let read = parse(Path::new("freed.xlsx"), workbook.save_to_buffer().expect("saved"));
-        assert!(read.expect_err("filtered").to_string().contains("freed.xlsx:3: row 3"));
-    }
-
-    #[test]
-    fn a_list_that_may_name_the_wrong_users_is_refused_at_its_place() {
-        for (name, text, words) in [
-            ("bots.txt", "7\n8,bot", "bots.txt:2: the line may hold more"),
-            ("bots.txt", "1.87346E+18", "bots.txt:1: a spreadsheet has rounded"),
-            ("bots.txt", "\n", "names no user"),
-            ("bots.csv", "user\n1.87346E+18", "cell A2: a spreadsheet has rounded"),
-            ("bots.csv", "7\tbot", "cell A1: the table has several columns"),
-            ("bots.csv", "user,openid\n7,o7", "cell B1: an earlier column"),
-            ("bots.csv", "user,score\n,9", "cell A2: the user id is empty"),
-            ("bots.jsonl", "{\"user\":1.8e18}", "bots.jsonl:1: the line names no user"),
-        ] {
-            let refusal = parse(Path::new(name), text.into()).expect_err(text).to_string();
-            assert!(refusal.contains(words), "{refusal}");
-        }
-    }
-}
+mod tests;

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use jiff::civil::Date;
 use serde::Serialize;
+use sheet::check;
 use sheet::error::{Fault, Place};
 use sheet::workbook::is_workbook;
 use ticket::code;
@@ -321,15 +322,34 @@ pub(crate) fn page_rows<'a>(
     pages.map(row).collect()
 }
 
-/// Returns the rules of a plan that exclude each other, in the order of its lines: limits that nobody can
+/// Returns the doubts about a script, in the order of its lines: a misleading zone or name, limits that nobody can
 /// reach, and exposures that are not in proportion to the pages' weights.
 fn warnings(budget: &Budget, script: &Script, script_name: &str) -> Vec<PlanError> {
     let mut warnings = Vec::new();
     let mut warn =
         |line: usize, fault: Fault| warnings.push(PlanError::at(script_name, Place::line(line), fault));
+    reversed_zone(script, &mut warn);
+    if let Some(fault) = check::other_encoding(&script.event.name) {
+        warn(1, fault.about("the event's name", "活动名称"));
+    }
     limits(budget, script, &mut warn);
     exposures(&script.pages, &mut warn);
     warnings
+}
+
+/// Warns of a zone like `Etc/GMT+8`, whose sign is the opposite of the usual one.
+fn reversed_zone(script: &Script, warn: &mut impl FnMut(usize, Fault)) {
+    let zone = &script.event.timezone;
+    let written =
+        zone.to_ascii_lowercase().strip_prefix("etc/gmt").and_then(|hours| hours.parse::<i8>().ok());
+    let Some(written) = written.filter(|hours| *hours != 0) else { return };
+    let meant = -written;
+    let message = format!("timezone {zone:?} means UTC{meant:+}, not UTC{written:+}");
+    let fault = Fault::new(message, "name a city, like \"Asia/Shanghai\" for Beijing time").zh(
+        format!("时区 {zone:?} 表示 UTC{meant:+}，而不是 UTC{written:+}"),
+        "请填写城市，如北京时间填 Asia/Shanghai",
+    );
+    warn(script.timezone_line, fault);
 }
 
 fn limits(budget: &Budget, script: &Script, warn: &mut impl FnMut(usize, Fault)) {

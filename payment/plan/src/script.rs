@@ -6,6 +6,7 @@
 //! if it has parts that the parser would ignore.
 
 mod campaign;
+mod syntax;
 mod windows;
 
 use std::collections::BTreeMap;
@@ -96,6 +97,8 @@ pub struct Page {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Script {
     pub event: Event,
+    /// The line of the event's time zone.
+    pub timezone_line: usize,
     pub key_budget: Fen,
     /// Packets of at least this much are credited at once; `None`: no packet is.
     pub instant_min: Option<Fen>,
@@ -128,18 +131,24 @@ impl Script {
 
 pub(crate) fn parse(file: &InputFile) -> Script {
     let (document, errors) = DeTable::parse_recoverable(&file.text);
+    let line_of = |error: &toml::de::Error| error.span().map_or(1, |span| file.line_at(span.start));
+    if syntax::note_wide_marks(file, errors.iter().map(line_of).collect()) {
+        return Script::default();
+    }
     for error in &errors {
-        let line = error.span().map_or(1, |span| file.line_at(span.start));
+        let line = line_of(error);
         let message = format!("not valid TOML: {}", error.message().replace('\n', " "));
         let text = file.text.lines().nth(line - 1).unwrap_or_default();
-        file.note(line, message, syntax_hint(error.message(), text));
+        file.note(line, message, syntax::hint(error.message(), text));
     }
     let mut script = Script::default();
     if file.text.trim().is_empty() {
         return script;
     }
     let mut top = TableReader::new("the script".to_owned(), file, document.get_ref(), 0);
-    let calendar = top.table("event", Need::Required).and_then(|table| event(table, &mut script.event));
+    let event_table = top.table("event", Need::Required);
+    script.timezone_line = event_table.as_ref().map_or(1, |table| table.line_of("timezone"));
+    let calendar = event_table.and_then(|table| event(table, &mut script.event));
     script.key_budget = top.table("seal", Need::Optional).map_or(KEY_BUDGET_DEFAULT, key_budget);
     (script.campaign, script.references) = campaign::parse(&mut top, &script.event);
     if let Some(mut table) = top.table("instant", Need::Optional) {
@@ -162,17 +171,6 @@ pub(crate) fn parse(file: &InputFile) -> Script {
     script.windows = windows::parse(file, top.tables("window", Need::Optional), &script, calendar.as_ref());
     top.finish();
     script
-}
-
-/// Returns the fix for a line that is not TOML.
-fn syntax_hint(error: &str, line: &str) -> &'static str {
-    if line.contains(['“', '”']) {
-        "replace the curly quotes “ and ” with straight ones: \""
-    } else if error.contains("unquoted key") && !line.is_ascii() {
-        "put a Chinese key in quotes, like { \"第一轮\" = 50 }"
-    } else {
-        "compare with the script.toml that `hongbao plan init` writes"
-    }
 }
 
 fn key_budget(mut table: TableReader<'_>) -> Fen {

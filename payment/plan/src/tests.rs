@@ -12,6 +12,7 @@ mod findings;
 mod forgery;
 mod overview;
 mod own_money;
+mod shown;
 mod spreadsheets;
 mod workbooks;
 

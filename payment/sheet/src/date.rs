@@ -13,6 +13,7 @@ use crate::words::folded;
 
 /// Years in which a workbook's number is taken for a day. Outside them it is some other number.
 const PLAUSIBLE_YEARS: RangeInclusive<i16> = 1990..=2100;
+pub(crate) const SECONDS_PER_DAY: f64 = 86_400.0;
 const YEAR_DIGITS: usize = 4;
 const MONTH_DIGITS: usize = 2;
 /// Digits of `20270120`.
@@ -28,7 +29,7 @@ pub enum Epoch {
 }
 
 impl Epoch {
-    fn day_zero(self) -> Date {
+    pub(crate) fn day_zero(self) -> Date {
         match self {
             // Not 31 December: this system counts a 29 February 1900.
             Epoch::Year1900 => date(1899, 12, 30),

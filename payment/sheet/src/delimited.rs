@@ -97,7 +97,7 @@ fn cell(column: usize, field: &str, cleaning: Cleaning) -> Option<Cell> {
     };
     let is_error = cleaning == Cleaning::Typed && words::is_error_value(text);
     let form = if is_error { Form::Error } else { Form::Text };
-    (!text.is_empty()).then(|| Cell { column, text: text.to_owned(), form })
+    (!text.is_empty()).then(|| Cell::new(column, text.to_owned(), form))
 }
 
 /// Returns the text in `="0123"`, which banks write so that spreadsheets leave a number alone.

@@ -122,13 +122,25 @@ fn mixed_with_utf8(bytes: &[u8]) -> Option<Doubt> {
     Some(Doubt::new(line, message, format!("文件混用了不同的编码：第 {utf8} 行是 UTF-8，这一行不是")))
 }
 
+/// Returns true if the bytes of a character in UTF-8 are also a character of GB2312.
+fn is_in_gb2312(character: char) -> bool {
+    matches!(character.encode_utf8(&mut [0; 4]).as_bytes(), [_, trail] if *trail >= GB2312_TRAIL_MIN)
+}
+
+/// Returns the Chinese that a name is in GB18030, if it is as likely as what the same bytes are in UTF-8: `ɽˮ` is 山水.
+/// Letters within a Latin word, as in `Nestlé`, are not.
+pub fn as_gb18030(name: &str) -> Option<String> {
+    let is_foreign = |character: &char| !character.is_ascii();
+    let mut neighbours = name.chars().zip(name.chars().skip(1));
+    let has_pair = neighbours.any(|(left, right)| is_foreign(&left) && is_foreign(&right));
+    let has_latin = name.contains(|letter: char| letter.is_ascii_lowercase());
+    let is_odd = has_pair && !has_latin && name.chars().filter(is_foreign).all(is_in_gb2312);
+    is_odd.then(|| GB18030.decode_without_bom_handling(name.as_bytes()).0.into_owned())
+}
+
 /// Doubts valid UTF-8 that makes more sense as GB18030, as the four bytes of 茅台 do: in UTF-8 they are a word of
 /// two alphabets.
 fn also_gb18030(text: &str) -> Option<Doubt> {
-    let is_in_gb2312 = |character: char| match character.encode_utf8(&mut [0; 4]).as_bytes() {
-        [_, trail] => *trail >= GB2312_TRAIL_MIN,
-        _ => false,
-    };
     // Alphabets lie in blocks of 256 code points; Latin has the first two.
     let alphabet = |character: char| (u32::from(character) >> 8).max(1);
     let is_odd = |word: &&str| {

@@ -60,6 +60,16 @@ impl Fault {
         Fault { chinese: Some(Box::new(Translation { message: message.into(), hint: hint.into() })), ..self }
     }
 
+    /// Puts a subject before a message that is the rest of a sentence.
+    #[must_use]
+    pub fn about(mut self, english: &str, chinese: &str) -> Fault {
+        self.message = format!("{english} {}", self.message);
+        if let Some(Translation { message, .. }) = self.chinese.as_deref_mut() {
+            message.insert_str(0, chinese);
+        }
+        self
+    }
+
     pub fn at(self, place: Place) -> ReadError {
         ReadError { place, fault: self, source: None }
     }

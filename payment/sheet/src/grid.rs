@@ -1,13 +1,17 @@
 //! Reads a table row by row, from text or a workbook. The first bytes of a file tell which, not its name.
 //!
-//! Invariant: memory holds the file and one row, so a table may have millions of rows.
+//! Invariants: memory holds the file and one row, so a table may have millions of rows. Each row from which the caller
+//! reads a value is reviewed.
+
+use std::borrow::Cow;
 
 use crate::delimited::{Cleaning, Dialect, Rows};
 use crate::encoding::{self, SAVE_AS_UTF8};
 use crate::error::{Fault, Place, ReadError};
-use crate::html;
+use crate::review::{Purpose, Review, Reviewer};
 use crate::row::{Cell, Form, Row};
 use crate::workbook::{self, Limits, Workbook};
+use crate::{html, words};
 
 /// Rows above a header.
 pub const TITLE_ROWS_MAX: usize = 100;
@@ -45,47 +49,60 @@ impl Grid {
         }
     }
 
-    /// Refuses a workbook with a row that is hidden, filtered out or struck through. [`Grid::read`] gives such rows.
-    pub fn check_all_rows_count(&self) -> Result<(), ReadError> {
-        let Grid::Workbook(bytes) = self else { return Ok(()) };
-        let mut workbook = Workbook::within(bytes, WORKBOOK_LIMITS)?;
-        for tab in workbook.tabs().into_iter().filter(|tab| tab.has_cells && tab.is_visible) {
-            let appearance = workbook.appearance(&tab.name)?;
-            let struck = appearance.struck_cells.first().map(|(row, _)| row);
-            if let Some(row) = appearance.hidden_rows.first().or(struck) {
-                let message = format!(
-                    "row {row} of the sheet {:?} is hidden, filtered out or struck through",
-                    tab.name
-                );
-                return Err(
-                    Fault::new(message, "copy the rows that you mean into a new file").at(Place::line(*row))
-                );
-            }
-        }
-        Ok(())
+    /// Returns true for text in which, with some delimiter, a row near the top `is_header`.
+    pub fn has_header(&self, is_header: &dyn Fn(&Row) -> bool) -> bool {
+        matches!(self, Grid::Text(text) if delimited(text, is_header).is_some())
     }
 
     /// Calls `see` with each row that is not empty; in a workbook, of each visible sheet. The delimiter of
     /// text is the one with which a row near the top `is_header`.
-    pub fn read(&self, is_header: &dyn Fn(&Row) -> bool, see: &mut dyn FnMut(&Row)) -> Result<(), ReadError> {
-        let text = match self {
-            Grid::Text(text) => text,
-            Grid::Workbook(bytes) => return read_workbook(bytes, see),
+    pub fn read(
+        &self,
+        purpose: Purpose,
+        is_header: &dyn Fn(&Row) -> bool,
+        see: &mut dyn FnMut(&Row),
+    ) -> Result<Review, ReadError> {
+        let mut reviewer = Reviewer::new(purpose);
+        let mut review = |row: &Row| {
+            see(row);
+            reviewer.add(row, is_header);
         };
-        let has_header = |text: &str, delimiter: u8| {
-            let mut is_found = false;
-            let top = read_text(text, delimiter, TITLE_ROWS_MAX + 1, &mut |row| is_found |= is_header(row));
-            top.is_ok() && is_found
-        };
-        for long in LONG_DELIMITERS.into_iter().filter(|long| text.contains(long)) {
-            let text = text.replace(long, &char::from(UNIT_SEPARATOR).to_string());
-            if has_header(&text, UNIT_SEPARATOR) {
-                return read_text(&text, UNIT_SEPARATOR, usize::MAX, see);
+        let sheets = match self {
+            Grid::Text(text) => {
+                let (text, delimiter) = delimited(text, is_header).unwrap_or((Cow::Borrowed(text), b','));
+                read_text(&text, delimiter, usize::MAX, &mut review)?;
+                Vec::new()
             }
-        }
-        let delimiter = DELIMITERS.into_iter().find(|delimiter| has_header(text, *delimiter)).unwrap_or(b',');
-        read_text(text, delimiter, usize::MAX, see)
+            Grid::Workbook(bytes) => read_workbook(bytes, &mut review)?,
+        };
+        reviewer.finish(sheets)
     }
+}
+
+/// Calls `see` with each line that is not empty, as a row of one cell.
+pub fn read_lines(text: &str, purpose: Purpose, see: &mut dyn FnMut(&Row)) -> Result<Review, ReadError> {
+    let mut reviewer = Reviewer::new(purpose);
+    for (line, text) in (1..).zip(text.lines().map(words::trimmed)).filter(|(_, text)| !text.is_empty()) {
+        let form = if words::is_error_value(text) { Form::Error } else { Form::Text };
+        let row =
+            Row { number: line, line, cells: vec![Cell::new(0, text.to_owned(), form)], ..Row::default() };
+        see(&row);
+        reviewer.add(&row, &|_| false);
+    }
+    reviewer.finish(Vec::new())
+}
+
+/// Returns a text with a delimiter of one byte, and that delimiter; `None` if none gives a header.
+fn delimited<'t>(text: &'t str, is_header: &dyn Fn(&Row) -> bool) -> Option<(Cow<'t, str>, u8)> {
+    let has_header = |(text, delimiter): &(Cow<'t, str>, u8)| {
+        let mut is_found = false;
+        let top = read_text(text, *delimiter, TITLE_ROWS_MAX + 1, &mut |row| is_found |= is_header(row));
+        top.is_ok() && is_found
+    };
+    let separator = char::from(UNIT_SEPARATOR).to_string();
+    let long = LONG_DELIMITERS.into_iter().filter(|long| text.contains(long));
+    let long = long.map(|long| (Cow::Owned(text.replace(long, &separator)), UNIT_SEPARATOR));
+    long.chain(DELIMITERS.map(|delimiter| (Cow::Borrowed(text), delimiter))).find(has_header)
 }
 
 fn read_text(text: &str, delimiter: u8, rows_max: usize, see: &mut dyn FnMut(&Row)) -> Result<(), ReadError> {
@@ -98,12 +115,13 @@ fn read_text(text: &str, delimiter: u8, rows_max: usize, see: &mut dyn FnMut(&Ro
     Ok(())
 }
 
-fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<(), ReadError> {
+/// Returns the names of the visible sheets that hold something.
+fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<Vec<String>, ReadError> {
     let mut workbook = Workbook::within(bytes, WORKBOOK_LIMITS)?;
     let epoch = Some(workbook.epoch());
+    let mut sheets = Vec::new();
     for tab in workbook.tabs().into_iter().filter(|tab| tab.has_cells && tab.is_visible) {
         let mut row = Row { sheet: Some(tab.name.as_str().into()), epoch, ..Row::default() };
-        let merged = workbook.merged(&tab.name)?;
         // Cells that are merged downwards, each with its last row.
         let mut spanning: Vec<(usize, Cell)> = Vec::new();
         for stored in workbook.cells(&tab.name)? {
@@ -118,11 +136,10 @@ fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<(), ReadErro
             if row.cells.len() >= SHEET_COLUMNS_MAX || row.cell(cell.column).is_some() {
                 continue;
             }
-            // An amount that spans rows was not paid once for each.
-            if let Some(last) = merged.get(&(cell.column, number))
-                && !is_amount(&cell)
-            {
-                spanning.push((*last, cell.clone()));
+            if cell.look.rows_below > 0 {
+                let mut continued = cell.clone();
+                continued.look.is_continued = true;
+                spanning.push((number + cell.look.rows_below as usize, continued));
             }
             let place = row.cells.partition_point(|other| other.column < cell.column);
             row.cells.insert(place, cell);
@@ -132,12 +149,9 @@ fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<(), ReadErro
             }
         }
         flush(&mut row, see);
+        sheets.extend((row.number > 0).then_some(tab.name));
     }
-    Ok(())
-}
-
-fn is_amount(cell: &Cell) -> bool {
-    Row { cells: vec![cell.clone()], ..Row::default() }.yuan(cell.column).is_ok()
+    Ok(sheets)
 }
 
 /// Removes the backticks that some banks put before their cells. A single one may be part of a user's name.
@@ -157,4 +171,5 @@ fn flush(row: &mut Row, see: &mut dyn FnMut(&Row)) {
         see(row);
     }
     row.cells.clear();
+    row.trace.take();
 }

@@ -63,6 +63,9 @@ impl Table {
                 self.csv.push('"');
                 self.open_span = Some(columns);
             }
+            "s" | "del" | "strike" if self.open_span.is_some() => {
+                return Err(refusal("a text in it is struck through"));
+            }
             "br" => self.add(" "),
             _ => {}
         }

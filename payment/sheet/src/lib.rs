@@ -2,13 +2,16 @@
 //!
 //! ```text
 //!   bytes --`encoding`--> text --`delimited`--+
-//!                                             +--> `row` --`number`, `date`--> values
+//!                                             +--> `row` --`check`--`number`, `date`--> values
 //!   bytes -----------------------`workbook`---+
 //! ```
-//! Invariants: an amount is exact to the fen or refused. A written file appears whole or not at all.
+//! Invariants: an amount is exact to the fen or refused. A cell that shows something else than its value is refused or
+//! warned of. A written file appears whole or not at all.
 //!
 //! Not here: what the columns mean (crates `plan` and `finance`).
 
+mod cell;
+pub mod check;
 pub mod date;
 pub mod delimited;
 pub mod encoding;
@@ -16,7 +19,10 @@ pub mod error;
 pub mod form;
 pub mod grid;
 pub mod html;
+pub mod look;
 pub mod number;
+pub mod remarks;
+pub mod review;
 pub mod row;
 pub mod table;
 pub mod time;

@@ -2,8 +2,9 @@
 //!
 //! Only cells that hold something are kept, so a value far from the table costs no more than one beside it.
 //!
-//! Invariant: an amount is exact to the fen or refused.
+//! Invariants: an amount is exact to the fen or refused. Every reader of a row checks the cell that it reads.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use jiff::SignedDuration;
@@ -11,42 +12,26 @@ use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use world::UnixMs;
 
-use crate::date::{self, Epoch};
-use crate::error::quoted;
+pub use crate::cell::{Cell, Form};
+use crate::check::{self, Meaning, Severity};
+use crate::date::{self, Epoch, SECONDS_PER_DAY};
+use crate::error::{Fault, Place, quoted};
 use crate::number::{self, DecimalMark, Notation, NumberError};
 use crate::time::{self, Written, unix_ms};
 use crate::words;
 
 const MINUS_SIGNS: [char; 2] = ['-', '−'];
-const SECONDS_PER_DAY: f64 = 86_400.0;
 const LETTERS: usize = 26;
+/// Bytes of an id, a name or an account.
+const EXACT_BYTES_MAX: usize = 256;
 
-/// The way in which a cell stores its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
-    Text,
-    Number,
-    /// A number that is formatted as a date. Some money formats look like dates, so the column decides.
-    Date,
-    /// A spreadsheet's error value, such as `#REF!`.
-    Error,
-    /// A formula without a result, or with the 0 that programs write which do not calculate.
-    Uncalculated,
-}
-
-#[derive(Clone, Debug)]
-pub struct Cell {
-    /// Position from 0.
-    pub column: usize,
-    /// The value; of a number its decimal digits, without an exponent.
-    pub text: String,
-    pub form: Form,
-}
-
-impl Cell {
-    pub fn is_number(&self) -> bool {
-        matches!(self.form, Form::Number | Form::Date)
-    }
+/// What the readers of a row have done with it.
+#[derive(Debug, Default)]
+pub struct Trace {
+    /// The columns that were asked for, each with its meaning.
+    pub(crate) read: Vec<(usize, Meaning)>,
+    pub(crate) has_yuan: bool,
+    pub(crate) warnings: Vec<(usize, Fault)>,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +49,7 @@ pub struct Row {
     pub mark: DecimalMark,
     /// Day from which a workbook counts its dates.
     pub epoch: Option<Epoch>,
+    pub trace: RefCell<Trace>,
 }
 
 /// Returns `A` for column 0 and `AA` for column 26.
@@ -97,24 +83,55 @@ impl Row {
         self.cells.first().is_some_and(|cell| words::sum(&cell.text).is_some())
     }
 
-    fn value(&self, column: usize) -> Result<Option<&Cell>, String> {
-        match self.cell(column) {
+    pub fn place(&self, column: usize) -> Place {
+        Place { line: self.line, cell: Some(cell_name(self.sheet.as_deref(), column, self.number)) }
+    }
+
+    /// Returns a cell that holds a value, and shows it.
+    fn value(&self, column: usize, meaning: Meaning) -> Result<Option<&Cell>, String> {
+        let mut trace = self.trace.borrow_mut();
+        let is_first = !trace.read.contains(&(column, meaning));
+        trace.read.extend(is_first.then_some((column, meaning)));
+        let cell = match self.cell(column) {
             Some(Cell { form: Form::Uncalculated, .. }) => {
-                Err("the formula has no value; open the file in a spreadsheet and save it".to_owned())
+                return Err("the formula has no value; open the file in a spreadsheet and save it".to_owned());
             }
             Some(Cell { form: Form::Error, text, .. }) => {
-                Err(format!("the cell shows the error {}; fix it or empty it", quoted(text)))
+                return Err(format!("the cell shows the error {}; fix it or empty it", quoted(text)));
             }
-            cell => Ok(cell.filter(|cell| !words::is_placeholder(&cell.text))),
+            // An amount that spans rows was not paid once for each.
+            Some(cell) if cell.look.is_continued && meaning == Meaning::Quantity => return Ok(None),
+            Some(cell) if !words::is_placeholder(&cell.text) => cell,
+            _ => return Ok(None),
+        };
+        if let Some(doubt) = check::cell(cell, meaning) {
+            let fault = doubt.fault.about(meaning.subject(), "这个单元格");
+            match doubt.severity {
+                Severity::Refusal => return Err(format!("{}; {}", fault.message, fault.hint)),
+                Severity::Warning => trace.warnings.extend(is_first.then_some((column, fault))),
+            }
         }
+        Ok(Some(cell))
     }
 
     pub fn text(&self, column: usize) -> Result<Option<&str>, String> {
-        Ok(self.value(column)?.map(|cell| cell.text.as_str()))
+        Ok(self.value(column, Meaning::Text)?.map(|cell| cell.text.as_str()))
+    }
+
+    /// Reads an id, a name or an account. In CSV, an apostrophe may protect it from spreadsheets.
+    pub fn exact(&self, column: usize, meaning: Meaning) -> Result<Option<&str>, String> {
+        if self.cell(column).is_some_and(|cell| cell.text.len() > EXACT_BYTES_MAX) {
+            return Err(format!(
+                "the cell is longer than {EXACT_BYTES_MAX} bytes; shorten it, or close its quote"
+            ));
+        }
+        let Some(Cell { text, .. }) = self.value(column, meaning)? else { return Ok(None) };
+        Ok(Some(text.strip_prefix('\'').filter(|_| self.sheet.is_none()).unwrap_or(text)))
     }
 
     /// Reads yuan, and returns fen.
     pub fn yuan(&self, column: usize) -> Result<Option<i64>, String> {
+        self.trace.borrow_mut().has_yuan = true;
         self.signed(column, "yuan like 12.34", |digits, is_stored| {
             let typed = Notation::Typed(self.mark.shown_by([digits].into_iter()));
             number::money(digits, if is_stored { Notation::Stored } else { typed }).map(|fen| fen.get())
@@ -136,7 +153,7 @@ impl Row {
         form: &str,
         read: impl Fn(&str, bool) -> Result<u64, NumberError>,
     ) -> Result<Option<i64>, String> {
-        let Some(cell) = self.value(column)? else { return Ok(None) };
+        let Some(cell) = self.value(column, Meaning::Quantity)? else { return Ok(None) };
         let (digits, sign) = without_sign(&words::folded(&cell.text));
         let size = read(&digits, cell.is_number());
         let size = size.and_then(|size| i64::try_from(size).map_err(|_| NumberError::TooLarge));
@@ -154,7 +171,7 @@ impl Row {
 
     /// Reads a time. One without an offset is in `zone`.
     pub fn time(&self, column: usize, zone: &TimeZone) -> Result<Option<UnixMs>, String> {
-        let Some(cell) = self.value(column)? else { return Ok(None) };
+        let Some(cell) = self.value(column, Meaning::Time)? else { return Ok(None) };
         let epoch = self.epoch.filter(|_| cell.is_number());
         let stored = epoch.and_then(|epoch| stored_time(&cell.text, epoch, zone));
         let at = stored.or_else(|| time(&cell.text, zone));
@@ -204,7 +221,7 @@ mod tests {
     const EVENING: UnixMs = UnixMs(1_801_916_100_000);
 
     fn row(text: &str) -> Row {
-        Row { cells: vec![Cell { column: 0, text: text.to_owned(), form: Form::Text }], ..Row::default() }
+        Row { cells: vec![Cell::new(0, text.to_owned(), Form::Text)], ..Row::default() }
     }
 
     #[test]

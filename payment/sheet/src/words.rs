@@ -32,9 +32,22 @@ pub enum Sum {
 
 /// Removes spaces and invisible characters, which come along when text is pasted, from both ends.
 pub fn trimmed(text: &str) -> &str {
-    let is_invisible =
-        |character: char| matches!(character, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{feff}');
-    text.trim_matches(|character: char| character.is_whitespace() || is_invisible(character))
+    let is_blank =
+        |character: char| character.is_whitespace() || is_invisible(character) || is_joiner(character);
+    text.trim_matches(is_blank)
+}
+
+/// Returns true for a character that takes no room and is part of no word.
+pub(crate) fn is_invisible(character: char) -> bool {
+    matches!(
+        character,
+        '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
+    )
+}
+
+/// Returns true for the invisible characters that belong within some words and emoji.
+fn is_joiner(character: char) -> bool {
+    matches!(character, '\u{200c}' | '\u{200d}')
 }
 
 /// Returns the ASCII form of a full-width character, a space for any space, and any other as it is.

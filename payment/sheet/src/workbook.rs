@@ -3,11 +3,14 @@
 //! A file is measured before calamine takes any of it into memory. The cells of `.xlsx` are streamed, because
 //! calamine's ranges would allocate the whole rectangle around them. The other formats are held, up to a limit.
 //!
-//! Invariant: numbers leave this module as decimal digits. Nothing is calculated with floats.
+//! Invariants: numbers leave this module as decimal digits, and no amount is calculated with floats. Every cell
+//! comes with its look, and none that a merged cell covers comes at all.
 
 mod archive;
+mod merged;
 mod meter;
 mod ods;
+mod pattern;
 mod tab;
 mod xls;
 mod xlsx;
@@ -15,8 +18,9 @@ mod xml;
 
 pub(crate) use self::archive::Limits;
 use self::archive::{COMPOUND_FILE_MAGIC, ZIP_MAGIC, unreadable};
+use self::merged::Merged;
 use self::tab::HeldTab;
-pub use self::tab::{Appearance, Merged, Tab};
+pub use self::tab::Tab;
 use self::xlsx::Streamed;
 use crate::date::Epoch;
 use crate::error::ReadError;
@@ -55,11 +59,11 @@ impl<'a> Workbook<'a> {
             let (tabs, epoch) = xls::read(bytes, limits.held_bytes_max)?;
             return Ok(Workbook { content: Content::Held(tabs), epoch });
         }
-        let has_merged_cells = archive::measure(bytes, limits)?.has_merged_cells;
+        let survey = archive::measure(bytes, limits)?.survey;
         if let Some(tabs) = ods::read(bytes, limits.held_bytes_max)? {
             return Ok(Workbook { content: Content::Held(tabs), epoch: Epoch::Year1900 });
         }
-        let streamed = Streamed::open(bytes, has_merged_cells)?;
+        let streamed = Streamed::open(bytes, survey)?;
         Ok(Workbook { epoch: streamed.epoch(), content: Content::Streamed(Box::new(streamed)) })
     }
 
@@ -79,25 +83,16 @@ impl<'a> Workbook<'a> {
     /// A workbook stores equal texts once, so a single row can be far larger than the file. A caller that gets
     /// single cells can stop within such a row.
     pub fn cells<'w>(&'w mut self, tab: &'w str) -> Result<Cells<'w>, ReadError> {
-        match &mut self.content {
-            Content::Streamed(streamed) => Ok(Box::new(streamed.cells(tab)?)),
-            Content::Held(tabs) => Ok(Box::new(find(tabs, tab)?.cells.iter().cloned().map(Ok))),
-        }
-    }
-
-    pub fn merged(&mut self, tab: &str) -> Result<Merged, ReadError> {
-        match &mut self.content {
-            Content::Streamed(streamed) => streamed.merged(tab),
-            Content::Held(tabs) => Ok(find(tabs, tab)?.merged.clone()),
-        }
-    }
-
-    /// Returns how a sheet looks. It takes memory for each cell, so count the cells first.
-    pub fn appearance(&mut self, tab: &str) -> Result<Appearance, ReadError> {
-        match &mut self.content {
-            Content::Streamed(streamed) => streamed.appearance(tab),
-            Content::Held(tabs) => Ok(find(tabs, tab)?.appearance.clone()),
-        }
+        let (ranges, cells): (_, Cells<'w>) = match &mut self.content {
+            Content::Streamed(streamed) => (streamed.merged(tab)?, Box::new(streamed.cells(tab)?)),
+            Content::Held(tabs) => {
+                let held = find(tabs, tab)?;
+                (held.merged.clone(), Box::new(held.cells.iter().cloned().map(Ok)))
+            }
+        };
+        let mut merged = Merged::new(ranges);
+        let mut uncovered = move |(row, cell): (usize, Cell)| Some((row, merged.uncovered(row, cell)?));
+        Ok(Box::new(cells.filter_map(move |stored| stored.map(&mut uncovered).transpose())))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use payment::payout::purse::OrderState::{Open, Paid, Refused};
-use rust_xlsxwriter::{Format, Workbook};
+use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
 
 use super::*;
 use crate::payments_file;
@@ -171,4 +171,52 @@ fn a_merged_status_holds_for_its_rows_and_no_further() {
     sheet.merge_range(1, 1, 2, 1, "paid", &Format::new()).expect("merged");
     let results = results_of(workbook.save_to_buffer().expect("saved")).expect("read");
     assert_eq!(results, [(id(0), Paid, Some(5)), (id(1), Paid, Some(6)), (id(2), Open, Some(7))]);
+}
+
+/// Returns a result of two paid orders, after a change of its sheet.
+fn changed(change: impl FnOnce(&mut Worksheet) -> Result<&mut Worksheet, XlsxError>) -> Vec<u8> {
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet();
+    sheet.write_row(1, 0, ["order_id", "status", "yuan"]).expect("written");
+    sheet.write_row(2, 0, [&id(0), "paid", "5"]).expect("written");
+    sheet.write_row(3, 0, [&id(1), "paid", "5"]).expect("written");
+    change(sheet).expect("changed");
+    workbook.save_to_buffer().expect("saved")
+}
+
+#[test]
+fn a_result_that_shows_something_else_than_it_stores_is_refused() {
+    let struck = Format::new().set_font_strikethrough();
+    let thousands = Format::new().set_num_format("0,");
+    for (bytes, words) in [
+        (changed(|sheet| sheet.write_with_format(2, 0, id(0), &struck)), "A3: the cell is struck through"),
+        (changed(|sheet| sheet.write_with_format(2, 1, "paid", &struck)), "B3: the cell is struck through"),
+        (
+            changed(|sheet| sheet.write_with_format(2, 2, 5_000, &thousands)),
+            "C3: the amount is shown as \"5\"",
+        ),
+        (
+            changed(|sheet| sheet.merge_range(2, 2, 3, 2, "5", &Format::new())?.write(3, 2, 5)),
+            "C4: the payment has no amount",
+        ),
+    ] {
+        let refusal = results_of(bytes).expect_err(words).to_string();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+}
+
+#[test]
+fn a_result_with_a_filter_or_a_unit_counts_with_a_warning() {
+    for (bytes, words) in [
+        (changed(|sheet| sheet.set_row_hidden(3)), "A4: this row is hidden"),
+        (
+            changed(|sheet| sheet.write(0, 0, "单位：万元")),
+            "A1: \"单位：万元\" says that amounts are not in yuan",
+        ),
+        (changed(|sheet| sheet.set_name("回单（万元）")), "the sheet's name"),
+    ] {
+        let rows = rows_of(bytes, "").expect(words);
+        assert_eq!(rows.entries.len(), 2);
+        assert!(rows.warning.expect(words).contains(words), "{words}");
+    }
 }

@@ -82,6 +82,11 @@ impl PaymentRow<'_> {
                 orders_in(text, self.build).map(move |id| (column, Ok(Some(id))))
             });
             if let Some(id) = self.agreed(ids)? {
+                for (column, _) in
+                    cells.iter().filter(|(_, text)| orders_in(text, self.build).next().is_some())
+                {
+                    self.row.text(*column).map_err(|why| self.place.at(*column, why))?;
+                }
                 return Ok(Reference::Order(id));
             }
             if let Some(damaged) =

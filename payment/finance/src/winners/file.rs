@@ -130,8 +130,10 @@ mod tests {
             ids.iter().for_each(|user| file.add(&winner(user)).expect("written"));
             file.publish().expect("published");
             assert!(fs::read(&path).expect("read").starts_with(start.as_bytes()), "{name}");
-            let users = crate::user_list::load(&path).expect("a list");
-            assert_eq!(users.iter().map(ToString::to_string).collect::<Vec<_>>(), ids, "{name}");
+            let users = crate::user_list::load(&path).expect("a list").users;
+            let mut expected = ids.map(|id| id.parse::<ticket::user::Login>().expect("a login"));
+            expected.sort_unstable();
+            assert_eq!(users, expected, "{name}");
         }
     }
 

@@ -6,10 +6,11 @@
 mod order;
 mod texts;
 
+use sheet::check::{self, Meaning, Severity};
 use sheet::error::{Fault, Place, quoted};
 use sheet::number::{self, DecimalMark, Notation, NumberError};
 use sheet::row::{Cell, Form, Row};
-use sheet::{date, words};
+use sheet::{date, remarks, words};
 use ticket::code;
 use ticket::id::BatchId;
 use ticket::money::Fen;
@@ -17,7 +18,6 @@ use ticket::record::Kind;
 
 use super::bounds::Order;
 use super::column::Column;
-use super::findings::about;
 use super::header::Header;
 use super::worksheet::Sheet;
 use super::{Batch, own_money, terms};
@@ -36,6 +36,8 @@ pub(super) struct Layout<'a> {
 pub(super) struct RowReader<'a> {
     layout: Layout<'a>,
     row: &'a Row,
+    /// False where the looks and the spelling of cells decide nothing.
+    is_checked: bool,
     pub faults: Vec<(Place, Fault)>,
     pub warnings: Vec<(Place, Fault)>,
 }
@@ -95,7 +97,20 @@ impl<'a> Layout<'a> {
     pub fn cell(&self, row: &'a Row, column: Column) -> Option<&'a Cell> {
         let position = self.header.position(column)?;
         let merged = || self.sheet.merged_cell(row, position).filter(|_| column.may_be_merged());
-        row.cell(position).or_else(merged)
+        row.cell(position).or_else(merged).or_else(|| self.other_bound(row, column))
+    }
+
+    /// Returns a cell that is merged across the smallest and the largest amount.
+    fn other_bound(&self, row: &'a Row, column: Column) -> Option<&'a Cell> {
+        let other = match column {
+            Column::Min => Column::Max,
+            Column::Max => Column::Min,
+            _ => return None,
+        };
+        let position = self.header.position(other)?;
+        let cell = row.cell(position).or_else(|| self.sheet.merged_cell(row, position))?;
+        let covered = position..=position + usize::from(cell.look.columns_right);
+        covered.contains(&self.header.position(column)?).then_some(cell)
     }
 
     pub fn place(&self, row: &Row, column: Column) -> Place {
@@ -109,7 +124,13 @@ impl<'a> Layout<'a> {
 
 impl<'a> RowReader<'a> {
     pub fn new(layout: Layout<'a>, row: &'a Row) -> RowReader<'a> {
-        RowReader { layout, row, faults: Vec::new(), warnings: Vec::new() }
+        let is_checked = layout.origin == Origin::Person;
+        RowReader { layout, row, is_checked, faults: Vec::new(), warnings: Vec::new() }
+    }
+
+    /// Returns a reader for a row of sums, which are only compared.
+    pub fn of_sum(layout: Layout<'a>, row: &'a Row) -> RowReader<'a> {
+        RowReader { is_checked: false, ..RowReader::new(layout, row) }
     }
 
     /// Reads the batch that has this `position` among the batches, from 1.
@@ -170,7 +191,11 @@ impl<'a> RowReader<'a> {
     }
 
     pub fn warn(&mut self, column: Column, fault: Fault) {
-        self.warnings.push((self.layout.place(self.row, column), fault));
+        let warning = (self.layout.place(self.row, column), fault);
+        // A sponsor's name may be read again as its code.
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
     }
 
     /// Notes what is wrong with the value of a cell, and returns no value.
@@ -192,14 +217,32 @@ impl<'a> RowReader<'a> {
     /// Returns a cell that holds a value.
     fn value(&mut self, column: Column) -> Option<&'a Cell> {
         let fault = match self.layout.cell(self.row, column) {
+            None if self.is_covered(column) => merged_quantity(),
             None => Fault::new("is empty", format!("fill in {}", column.name())).zh("是空的", "请填写"),
             Some(cell) => match without_value(cell, self.layout.origin) {
-                None => return Some(cell),
+                None => return self.checked(column, cell, column.meaning()),
                 Some(fault) => fault,
             },
         };
-        self.note(column, about(column.name(), column.chinese(), fault));
+        self.note(column, fault.about(column.name(), column.chinese()));
         None
+    }
+
+    fn is_covered(&self, column: Column) -> bool {
+        let Layout { sheet, header, .. } = self.layout;
+        header.position(column).is_some_and(|position| sheet.merged_cell(self.row, position).is_some())
+    }
+
+    /// Returns a cell unless a person may take it for something else.
+    fn checked(&mut self, column: Column, cell: &'a Cell, meaning: Meaning) -> Option<&'a Cell> {
+        let Some(doubt) = check::cell(cell, meaning).filter(|_| self.is_checked) else { return Some(cell) };
+        match doubt.severity {
+            Severity::Refusal => self.wrong(column, cell, doubt.fault),
+            Severity::Warning => {
+                self.warn(column, of_value(column, &cell.text, doubt.fault));
+                Some(cell)
+            }
+        }
     }
 
     fn kind(&mut self) -> Option<Kind> {
@@ -243,7 +286,7 @@ pub(super) fn without_value(cell: &Cell, origin: Origin) -> Option<Fault> {
             "recalculate the workbook in a spreadsheet and save it, or type the value",
         )
         .zh("的公式没有结果，或结果为 0", "请用表格软件重新计算并保存，或直接填写"),
-        Form::Text if origin == Origin::Person && terms::is_ditto(&cell.text) => {
+        Form::Text if origin == Origin::Person && remarks::is_ditto(&cell.text) => {
             Fault::new(format!("{} only points to another cell", text()), "write the value out in each row")
                 .zh(format!("只写了 {}", text()), "请在每一行写出完整的内容")
         }
@@ -252,9 +295,18 @@ pub(super) fn without_value(cell: &Cell, origin: Origin) -> Option<Fault> {
     Some(fault)
 }
 
+/// Returns the rest of a sentence about a merged cell whose value would count once for each row.
+pub(super) fn merged_quantity() -> Fault {
+    Fault::new(
+        "is empty, because it is merged with the cell above",
+        "unmerge the cells, and give each row its own value",
+    )
+    .zh("与上方的单元格合并了，没有自己的值", "请取消合并，每一行分别填写")
+}
+
 fn of_value(column: Column, text: &str, fault: Fault) -> Fault {
     let text = quoted(text);
-    about(&format!("{} {text}", column.name()), &format!("{} {text} ", column.chinese()), fault)
+    fault.about(&format!("{} {text}", column.name()), &format!("{} {text} ", column.chinese()))
 }
 
 pub(super) fn no_date() -> Fault {

@@ -1,6 +1,7 @@
 //! The columns of a budget and the names that they go by.
 
-use super::terms::key;
+use sheet::check::Meaning;
+use sheet::remarks::key;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Column {
@@ -76,6 +77,18 @@ impl Column {
     /// Returns the columns that every batch of a sponsor needs.
     pub fn required() -> impl Iterator<Item = Column> {
         Column::ALL.into_iter().filter(|column| !matches!(column, Column::Min | Column::Max | Column::Tiers))
+    }
+
+    pub fn meaning(self) -> Meaning {
+        match self {
+            Column::BatchId | Column::SponsorId | Column::Kind | Column::Split | Column::Tiers => {
+                Meaning::Text
+            }
+            Column::SponsorName => Meaning::Name,
+            Column::Account => Meaning::Account,
+            Column::Count | Column::Total | Column::Min | Column::Max => Meaning::Quantity,
+            Column::FundedOn => Meaning::Time,
+        }
     }
 
     /// Returns true if a cell that is merged over several rows holds for each of them. A count or a total would be

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use sheet::error::{Fault, Place, Translation};
+use sheet::check::{Doubt, Severity};
+use sheet::error::{Fault, Place};
 
 use crate::error::PlanError;
 
@@ -50,6 +51,13 @@ impl Findings {
     pub fn warn(&mut self, place: Place, fault: Fault) {
         let place = self.in_sheet(place);
         self.warnings.add(place, fault);
+    }
+
+    pub fn doubt(&mut self, place: Place, doubt: Doubt) {
+        match doubt.severity {
+            Severity::Refusal => self.refuse(place, doubt.fault),
+            Severity::Warning => self.warn(place, doubt.fault),
+        }
     }
 
     /// Names a whole row of a workbook as a spreadsheet does: `Sheet1!5:5`.
@@ -120,13 +128,4 @@ impl Cause {
         };
         self.named.iter().map(name).collect()
     }
-}
-
-/// Puts a subject before a fault whose message is the rest of a sentence.
-pub(super) fn about(english: &str, chinese: &str, mut fault: Fault) -> Fault {
-    fault.message = format!("{english} {}", fault.message);
-    if let Some(Translation { message, .. }) = fault.chinese.as_deref_mut() {
-        message.insert_str(0, chinese);
-    }
-    fault
 }

@@ -4,16 +4,17 @@
 
 use std::collections::BTreeMap;
 
+use sheet::check::{self, Doubt, Meaning};
 use sheet::error::{Fault, Place, quoted};
-use sheet::row::{Cell, Row};
-use sheet::words;
+use sheet::row::{self, Cell, Row};
+use sheet::{remarks, words};
 use world::text::Language;
 
-use super::batch::without_value;
-use super::findings::{Findings, about};
+use super::batch::{merged_quantity, without_value};
+use super::doubts;
+use super::findings::Findings;
 use super::header::{self, Title};
 use super::worksheet::Sheet;
-use super::{doubts, terms};
 use crate::input_file::Origin;
 use crate::limits::TITLE_ROWS_MAX;
 
@@ -83,6 +84,21 @@ impl Field {
         names.split(' ')
     }
 
+    fn meaning(self) -> Meaning {
+        match self {
+            Field::Date | Field::Start | Field::End => Meaning::Time,
+            Field::Share => Meaning::Percentage,
+            Field::Weight | Field::Exposures => Meaning::Quantity,
+            Field::Slot | Field::Setting | Field::Value | Field::Note => Meaning::Text,
+            Field::Page | Field::Sponsor | Field::Link => Meaning::Text,
+        }
+    }
+
+    /// Returns true if a cell that is merged over several rows holds for each of them. A share would be multiplied.
+    fn may_be_merged(self) -> bool {
+        !matches!(self, Field::Slot | Field::Setting | Field::Page | Field::Share | Field::Exposures)
+    }
+
     pub fn name(self, language: Language) -> &'static str {
         let is_in_language = |name: &&str| name.is_ascii() == (language == Language::English);
         self.names().find(is_in_language).expect("every field has a name in each language")
@@ -112,7 +128,7 @@ impl Shape {
 
     fn field_of(&self, cell: &Cell) -> Option<Field> {
         let title = Title::of(cell).name;
-        self.fields.iter().copied().find(|field| field.names().any(|name| terms::key(name) == title))
+        self.fields.iter().copied().find(|field| field.names().any(|name| remarks::key(name) == title))
     }
 
     /// Returns the position of the header among the rows.
@@ -128,6 +144,10 @@ impl Shape {
 
 pub(super) fn shape_of(sheet: &Sheet) -> Option<&'static Shape> {
     [SLOTS, SETTINGS, PAGES].into_iter().find(|shape| shape.header_in(sheet).is_some())
+}
+
+fn of_field(field: Field, fault: Fault) -> Fault {
+    fault.about(field.name(Language::English), field.name(Language::Chinese))
 }
 
 /// A table whose header was read.
@@ -148,10 +168,19 @@ impl Form {
                 findings.warn(place, header::unread(cell));
                 continue;
             };
+            if let Some(fault) = check::struck_header(cell).filter(|_| field != Field::Note) {
+                findings.refuse(place.clone(), fault);
+            }
             if positions.insert(field, cell.column).is_some() && field != Field::Note {
                 let name = quoted(&cell.text);
                 let fault = Fault::new(format!("the column {name} appears twice"), "remove one");
                 findings.refuse(place, fault.zh(format!("{name} 这一列出现了两次"), "请删除其中一列"));
+            }
+        }
+        if shape == SETTINGS {
+            doubts::of_name(&sheet, findings);
+            for title in &sheet.rows[..header_index] {
+                doubts::of_title(&sheet, title, findings);
             }
         }
         let form = Form { sheet, header_index, positions };
@@ -160,8 +189,19 @@ impl Form {
         };
         for row in form.rows() {
             doubts::left_out(&form.sheet, row, is_remark, findings);
+            form.check_merged(row, findings);
         }
         Some(form)
+    }
+
+    /// Refuses a share or a promise that is merged with the one above.
+    fn check_merged(&self, row: &Row, findings: &mut Findings) {
+        for field in [Field::Share, Field::Exposures] {
+            let Some(&column) = self.positions.get(&field) else { continue };
+            if row.cell(column).is_none() && self.sheet.merged_cell(row, column).is_some() {
+                findings.refuse(self.place(row, field), of_field(field, merged_quantity()));
+            }
+        }
     }
 
     pub fn head(&self) -> &Row {
@@ -176,11 +216,10 @@ impl Form {
         self.sheet.rows[self.header_index + 1..].iter().filter(has_value)
     }
 
-    /// Returns a cell unless it is empty. A date or a sponsor may be merged over several rows.
+    /// Returns a cell unless it is empty.
     pub fn cell<'a>(&'a self, row: &'a Row, field: Field) -> Option<&'a Cell> {
         let column = *self.positions.get(&field)?;
-        let merged =
-            || self.sheet.merged_cell(row, column).filter(|_| matches!(field, Field::Date | Field::Sponsor));
+        let merged = || self.sheet.merged_cell(row, column).filter(|_| field.may_be_merged());
         // The text of a formula without a result is empty.
         row.cell(column)
             .or_else(merged)
@@ -189,25 +228,42 @@ impl Form {
 
     /// Returns a cell that must hold a value.
     pub fn value<'a>(&'a self, row: &'a Row, field: Field, findings: &mut Findings) -> Option<&'a Cell> {
+        self.value_as(row, field, field.meaning(), findings)
+    }
+
+    /// Does the same for a column whose meaning depends on the row.
+    pub fn value_as<'a>(
+        &'a self,
+        row: &'a Row,
+        field: Field,
+        meaning: Meaning,
+        findings: &mut Findings,
+    ) -> Option<&'a Cell> {
         let cell = self.cell(row, field);
         let fault = match cell {
             Some(cell) => without_value(cell, Origin::Person),
             None => Some(Fault::new("is empty", "fill it in").zh("是空的", "请填写")),
         };
-        let Some(fault) = fault else { return cell };
-        findings.refuse(
-            self.place(row, field),
-            about(field.name(Language::English), field.name(Language::Chinese), fault),
-        );
-        None
+        if let Some(fault) = fault {
+            findings.refuse(self.place(row, field), of_field(field, fault));
+            return None;
+        }
+        let Some(doubt) = check::cell(cell?, meaning) else { return cell };
+        let is_refused = doubt.is_refusal();
+        findings.doubt(self.place(row, field), Doubt { fault: of_field(field, doubt.fault), ..doubt });
+        cell.filter(|_| !is_refused)
     }
 
     /// Notes what is wrong with the value of a cell, and returns no value.
     pub fn wrong<T>(&self, row: &Row, field: Field, fault: Fault, findings: &mut Findings) -> Option<T> {
-        let text = quoted(self.cell(row, field).map_or("", |cell| &cell.text));
+        let cell = self.cell(row, field);
+        // Nobody recognises a time by its number of days.
+        let time =
+            cell.filter(|cell| cell.form == row::Form::Date).and_then(|cell| cell.look.shown.as_deref());
+        let text = quoted(time.or(cell.map(|cell| cell.text.as_str())).unwrap_or_default());
         let english = format!("{} {text}", field.name(Language::English));
         let chinese = format!("{} {text} ", field.name(Language::Chinese));
-        findings.refuse(self.place(row, field), about(&english, &chinese, fault));
+        findings.refuse(self.place(row, field), fault.about(&english, &chinese));
         None
     }
 

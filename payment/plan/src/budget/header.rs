@@ -5,13 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use sheet::check;
 use sheet::error::{Fault, Place, quoted};
+use sheet::remarks::key;
 use sheet::row::{Cell, Row};
 use sheet::words::folded;
 
 use super::column::Column;
 use super::findings::Findings;
-use super::terms::{self, key};
+use super::terms;
 use super::worksheet::Sheet;
 use crate::limits::{NAME_BYTES_MAX, TITLE_ROWS_MAX};
 
@@ -191,6 +193,9 @@ impl Header {
     fn add(&mut self, column: Column, sheet: &Sheet, cell: &Cell, findings: &mut Findings) {
         let place = sheet.place(&sheet.rows[self.index], cell.column);
         let name = column.name();
+        if let Some(fault) = check::struck_header(cell) {
+            findings.refuse(place.clone(), fault);
+        }
         if self.positions.insert(column, cell.column).is_some() {
             let message = format!("the column {name:?} appears twice, this time as {}", quoted(&cell.text));
             findings.refuse(

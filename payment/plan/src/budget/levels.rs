@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
+use sheet::check;
 use sheet::row::{Cell, Row};
 
 use super::header::{self, Title};
-use super::terms;
 use super::worksheet::Sheet;
 
 pub(super) fn joined(mut sheet: Sheet) -> Sheet {
@@ -26,9 +26,7 @@ pub(super) fn joined(mut sheet: Sheet) -> Sheet {
         if columns_in(&cells) > alone {
             members.cells = cells;
             // These remain as a title, whose units are checked.
-            groups
-                .cells
-                .retain(|cell| terms::names_other_unit(&cell.text) || terms::hints_at_other_unit(&cell.text));
+            groups.cells.retain(|cell| check::unit(&cell.text).is_some());
             break;
         }
     }

@@ -57,6 +57,7 @@ pub(super) fn read(sheet: &Sheet, origin: Origin, findings: &mut Findings) -> Bu
     table.budget.has_merchant_columns =
         header.cell(head, Column::SponsorId).is_some_and(|cell| cell.text == "merchant_id");
     table.budget.is_numbered_by_row = !header.has_batch_ids;
+    doubts::of_name(sheet, table.findings);
     for row in titles {
         table.title(row);
     }
@@ -133,15 +134,7 @@ impl<'a> Table<'a> {
     }
 
     fn check_unit(&mut self, row: &Row) {
-        if let Some(cell) = row.cells.iter().find(|cell| terms::hints_at_other_unit(&cell.text)) {
-            self.findings.warn(self.layout.sheet.place(row, cell.column), doubts::other_unit(&cell.text));
-        }
-        let Some(cell) = row.cells.iter().find(|cell| terms::names_other_unit(&cell.text)) else { return };
-        let message = format!("{} says that amounts are not in yuan", quoted(&cell.text));
-        let fault = Fault::new(message, "write all amounts in yuan, and remove this remark")
-            .zh(format!("{} 表示金额不以元为单位", quoted(&cell.text)), "请把金额换算成元，并删去这条说明");
-        self.has_doubtful_sums = true;
-        self.findings.refuse(self.layout.sheet.place(row, cell.column), fault);
+        self.has_doubtful_sums |= doubts::of_title(self.layout.sheet, row, self.findings);
     }
 
     fn fragment(&mut self, row: &Row) {
@@ -264,7 +257,7 @@ impl<'a> Table<'a> {
         const HINT_IN_CHINESE: &str = "请改正合计，或它所含的批次";
         let header = self.layout.header;
         let is_stated = |column| header.cell(row, column).is_some_and(states_a_sum);
-        let mut reader = RowReader::new(self.layout, row);
+        let mut reader = RowReader::of_sum(self.layout, row);
         let packets = is_stated(Column::Count).then(|| reader.count()).flatten();
         let total = is_stated(Column::Total).then(|| reader.money(Column::Total)).flatten();
         if let Some(packets) = packets.filter(|packets| *packets != expected.count) {

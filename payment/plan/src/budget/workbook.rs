@@ -41,12 +41,8 @@ pub(super) fn read(bytes: &[u8], findings: &mut Findings) -> Result<Sheet, ReadE
     Ok(sheet)
 }
 
-/// Reads a whole sheet, with its merged cells and its appearance.
 pub(super) fn whole(workbook: &mut Workbook<'_>, name: &str) -> Result<Sheet, ReadError> {
-    let mut sheet = rows(workbook, name, usize::MAX)?;
-    sheet.merged = workbook.merged(name)?;
-    sheet.appearance = workbook.appearance(name)?;
-    Ok(sheet)
+    rows(workbook, name, usize::MAX)
 }
 
 /// Looks at the top of every sheet.

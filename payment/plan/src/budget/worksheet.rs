@@ -2,13 +2,13 @@
 //!
 //! Invariant: a sheet is within the limits. Reading stops at the first row that exceeds one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sheet::date::Epoch;
 use sheet::error::{Fault, Place, ReadError};
 use sheet::number::DecimalMark;
 use sheet::row::{Cell, Row, cell_name};
-use sheet::workbook::{Appearance, Merged};
 
 use crate::limits::{
     BATCH_COUNT_MAX, SHEET_CELLS_MAX, SHEET_COLUMNS_MAX, SHEET_ROWS_MAX, SHEET_TEXT_BYTES_MAX,
@@ -24,8 +24,8 @@ pub(super) struct Sheet {
     pub epoch: Option<Epoch>,
     /// Decimal mark that holds unless the amounts show another.
     pub mark: DecimalMark,
-    pub merged: Merged,
-    pub appearance: Appearance,
+    /// The last row of each cell that is merged downwards, by its column and first row.
+    merged: BTreeMap<(usize, usize), usize>,
     cells: usize,
     text_bytes: usize,
 }
@@ -40,8 +40,11 @@ impl Sheet {
         cell: Cell,
     ) -> Result<(), ReadError> {
         self.cells += 1;
-        self.text_bytes += cell.text.len();
+        self.text_bytes += cell.text_bytes();
         let column = cell.column;
+        if cell.look.rows_below > 0 {
+            self.merged.insert((column, number), number + cell.look.rows_below as usize);
+        }
         match self.rows.last_mut().filter(|row| row.number == number) {
             Some(row) => row.cells.push(cell),
             None => self.rows.push(Row {
@@ -52,6 +55,7 @@ impl Sheet {
                 mark: self.mark,
                 epoch: self.epoch,
                 sheet: self.name.clone(),
+                ..Row::default()
             }),
         }
         let (Some(row), Some(fault)) = (self.rows.last(), self.passed_limit(column)) else { return Ok(()) };

@@ -6,7 +6,9 @@ use rust_xlsxwriter::{Format, Formula, Workbook, Worksheet};
 use zip::write::SimpleFileOptions;
 use zip::{ZipArchive, ZipWriter};
 
+use super::SCRIPT;
 use super::spreadsheets::{CLEAN, clean_form, refused, warned};
+use crate::inputs::parse;
 use crate::limits::UNPACKED_BYTES_MAX;
 
 const ACCOUNT: u16 = 3;
@@ -69,7 +71,7 @@ pub(super) fn repacked(workbook: &[u8], part: &str, change: impl Fn(Vec<u8>) -> 
     new.finish().expect("an archive").into_inner()
 }
 
-fn replaced(workbook: &[u8], part: &str, old: &str, new: &str) -> Vec<u8> {
+pub(super) fn replaced(workbook: &[u8], part: &str, old: &str, new: &str) -> Vec<u8> {
     repacked(workbook, part, |content| {
         let xml = String::from_utf8(content).expect("XML");
         assert!(xml.contains(old), "{old} is not in {xml}");
@@ -106,7 +108,8 @@ fn dates_count_from_the_epoch_of_the_workbook_whatever_their_format() {
 fn an_amount_is_whole_fen_but_for_the_noise_of_a_float() {
     assert_eq!(clean_form(changed(|sheet| sheet.write(3, TOTAL, 70.07_f64.next_down()))), CLEAN);
     assert_eq!(clean_form(changed(|sheet| sheet.write(3, TOTAL, 70.07_f64.next_up()))), CLEAN);
-    assert_eq!(clean_form(changed(|sheet| sheet.write_with_format(3, TOTAL, 70.07, &date_format()))), CLEAN);
+    let like_a_date = Format::new().set_num_format("0.00 RMB");
+    assert_eq!(clean_form(changed(|sheet| sheet.write_with_format(3, TOTAL, 70.07, &like_a_date))), CLEAN);
     refused(
         changed(|sheet| sheet.write(3, TOTAL, 70.075)),
         "cell 预算!G4: total_yuan \"70.075\" is finer than a fen",
@@ -177,17 +180,73 @@ fn the_budget_is_the_one_visible_sheet_with_a_header() {
 }
 
 #[test]
-fn a_batch_that_looks_left_out_or_scaled_counts_with_a_warning() {
+fn a_batch_that_is_hidden_or_in_a_foreign_currency_counts_with_a_warning() {
     let formatted = |format: Format| changed(|sheet| sheet.write_with_format(3, TOTAL, 70.07, &format));
     for (workbook, wanted) in [
         (changed(|sheet| sheet.set_row_hidden(2)), "cell 预算!A3: this row is hidden"),
-        (formatted(Format::new().set_font_strikethrough()), "cell 预算!G4: this cell is struck through"),
-        (formatted(Format::new().set_num_format("0.00\"万元\"")), "cell 预算!G4: this cell shows \"万\""),
+        (
+            changed(|sheet| sheet.set_column_hidden(TOTAL)),
+            "cell 预算!G2: total_yuan \"1200\" is in a hidden column",
+        ),
+        (
+            formatted(Format::new().set_num_format("$0.00")),
+            "cell 预算!G4: total_yuan \"70.07\" shows \"$70.07\"",
+        ),
     ] {
         assert_eq!(clean_form(workbook.as_slice()), CLEAN);
         warned(workbook, &[wanted]);
     }
     warned(formatted(Format::new().set_num_format("[$¥-804]#,##0.00")), &[]);
+}
+
+#[test]
+fn an_amount_that_is_struck_or_shown_as_another_is_refused() {
+    let plain = Format::new();
+    let struck = Format::new().set_font_strikethrough();
+    let scaled = Format::new().set_num_format("0.00\"万元\"");
+    let corrected = changed(|sheet| sheet.write_rich_string(3, TOTAL, &[(&struck, "1"), (&plain, "70.07")]));
+    refused(corrected, "cell 预算!G4: total_yuan \"170.07\" is partly struck through");
+    refused(
+        changed(|sheet| sheet.write_with_format(3, TOTAL, 70.07, &struck)),
+        "G4: total_yuan \"70.07\" is struck",
+    );
+    refused(changed(|sheet| sheet.write_with_format(3, TOTAL, 70.07, &scaled)), "is shown as \"70.07万元\"");
+}
+
+#[test]
+fn a_column_whose_header_is_struck_through_is_refused() {
+    let struck = Format::new().set_font_strikethrough();
+    let budget = changed(|sheet| sheet.write_with_format(0, ACCOUNT, "account", &struck));
+    refused(budget, "cell 预算!D1: the header \"account\" is struck through");
+}
+
+#[test]
+fn a_value_that_a_merged_cell_covers_is_not_read() {
+    let covered = |column: u16, shown: &str, old: &str| {
+        changed(|sheet| sheet.merge_range(1, column, 2, column, shown, &Format::new())?.write(2, column, old))
+    };
+    let expected = CLEAN.replace("6222021234567890123", "ESC-10");
+    assert_eq!(clean_form(covered(ACCOUNT, "ESC-10", "ESC-OLD")), expected);
+    refused(covered(TOTAL, "1200", "138.38"), "cell 预算!G3: total_yuan is empty, because it is merged");
+}
+
+#[test]
+fn a_cell_that_is_merged_across_both_bounds_gives_both() {
+    let both = changed(|sheet| sheet.merge_range(1, TOTAL + 1, 1, TOTAL + 2, "2.00", &Format::new()));
+    let typed = saved([sheet("预算", &CLEAN.replace("1.00,1.00", "2.00,2.00"))]);
+    let findings = |budget| parse(("b", budget), ("s", SCRIPT.into())).map(drop).unwrap_err();
+    assert_eq!(findings(both).to_string(), findings(typed).to_string());
+}
+
+#[test]
+fn a_unit_in_the_name_of_the_sheet_is_refused() {
+    refused(saved([sheet("预算（万元）", CLEAN)]), "the sheet's name \"预算（万元）\" gives another unit");
+    warned(saved([sheet("预算100万元", CLEAN)]), &[]);
+}
+
+#[test]
+fn a_sheet_may_state_its_size_as_rows() {
+    assert_eq!(clean_form(replaced(&clean(), "sheet1.xml", "ref=\"A1:L4\"", "ref=\"1:4\"")), CLEAN);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use quick_xml::events::{BytesStart, Event};
 use quick_xml::reader::Reader;
 use world::text::grouped;
 
-use super::xml::attribute;
+use super::xml::{attribute, is_on};
 use crate::error::{Fault, ReadError};
 
 const EVENT_BYTES_MAX: u64 = 16 << 20;
@@ -31,8 +31,20 @@ const RECORD_BYTES: u64 = 384;
 /// Texts that are copied into a style: the font's name and family, and the number format.
 const TEXTS_PER_STYLE: u64 = 3;
 
-pub(super) struct Meter {
+/// What the meter has met on its way.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Survey {
     pub has_merged_cells: bool,
+    /// True if some text has fonts of its own.
+    pub has_runs: bool,
+    /// True if a sheet states its size in a form that calamine refuses.
+    pub has_odd_dimension: bool,
+    /// True if the program that wrote the workbook left its formulas for a spreadsheet to calculate.
+    pub awaits_calculation: bool,
+}
+
+pub(super) struct Meter {
+    pub survey: Survey,
     held_bytes: u64,
     held_bytes_max: u64,
     row_bytes: u64,
@@ -73,7 +85,7 @@ pub(super) fn damaged(what: &str) -> ReadError {
 
 impl Meter {
     pub fn new(held_bytes_max: u64, row_bytes: u64, rows_max: u64) -> Meter {
-        Meter { has_merged_cells: false, held_bytes: 0, held_bytes_max, row_bytes, rows: 0, rows_max }
+        Meter { survey: Survey::default(), held_bytes: 0, held_bytes_max, row_bytes, rows: 0, rows_max }
     }
 
     /// Measures a part as far as it is XML. calamine can read no further.
@@ -96,6 +108,7 @@ impl Meter {
                 Ok(Event::Start(element)) => {
                     keeps_texts |= matches!(element.local_name().as_ref(), "si" | "definedName");
                     part.enter(&element, len)?;
+                    self.survey.add(&element);
                     self.held_bytes += self.memory_of(&element, len, &mut part)?;
                 }
                 Ok(Event::End(_)) => part.leave(),
@@ -129,10 +142,7 @@ impl Meter {
                 self.row_bytes
             }
             "si" => SMALL_RECORD_BYTES,
-            "mergeCell" => {
-                self.has_merged_cells = true;
-                SMALL_RECORD_BYTES
-            }
+            "mergeCell" => 2 * SMALL_RECORD_BYTES,
             "cellXfs" => {
                 part.has_cell_styles = true;
                 0
@@ -154,6 +164,29 @@ impl Meter {
             _ => 0,
         })
     }
+}
+
+impl Survey {
+    fn add(&mut self, element: &BytesStart<'_>) {
+        match element.local_name().as_ref() {
+            "mergeCell" => self.has_merged_cells = true,
+            "rPr" => self.has_runs = true,
+            "dimension" => {
+                self.has_odd_dimension |= !attribute(element, "ref").is_some_and(|range| is_range(&range));
+            }
+            "calcPr" => self.awaits_calculation |= is_on(element, "fullCalcOnLoad"),
+            _ => {}
+        }
+    }
+}
+
+/// Returns true for `A1` and `A1:C3`.
+fn is_range(text: &str) -> bool {
+    let is_cell = |name: &str| {
+        let row = name.trim_start_matches(|letter: char| letter.is_ascii_alphabetic());
+        row.len() < name.len() && row.parse::<u32>().is_ok_and(|row| row > 0)
+    };
+    text.split(':').all(is_cell)
 }
 
 impl Part {

@@ -4,22 +4,29 @@
 //!
 //! Invariant: an empty cell costs nothing, however often it is repeated. Every other counts against the limit.
 
-use std::collections::BTreeSet;
-use std::io::{BufReader, Cursor};
+mod styles;
+
+use std::borrow::Cow;
+use std::io::{BufRead, BufReader, Cursor};
 
 use calamine::DataRef;
 use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 
+use self::styles::Styles;
 use super::archive::unreadable;
+use super::merged::Range;
 use super::meter::too_large;
-use super::tab::{CELL_BYTES, HeldTab, Tab, content, unit_in};
+use super::pattern::show;
+use super::tab::{CELL_BYTES, HeldTab, Tab, content, days};
 use super::xml::{self, Archive, attribute};
+use crate::date::{Epoch, SECONDS_PER_DAY};
 use crate::error::ReadError;
+use crate::look::Runs;
 use crate::row::{Cell, Form};
 
-const SECONDS_PER_DAY: f64 = 86_400.0;
 /// Elements within a sheet whose text is no value: comments and drawings.
 const ASIDES: [&str; 4] = ["annotation", "frame", "custom-shape", "shapes"];
 
@@ -28,23 +35,33 @@ struct Document {
     tabs: Vec<HeldTab>,
     held_bytes: u64,
     held_bytes_max: u64,
-    /// The style that is being defined.
-    style: String,
-    hidden_styles: BTreeSet<String>,
-    struck_styles: BTreeSet<String>,
+    styles: Styles,
     open_elements: usize,
     /// Depth within one of [`ASIDES`].
     aside_depth: usize,
     is_in_paragraph: bool,
+    /// For each open span of text, whether it is struck through; `None` if its cell decides.
+    spans: Vec<Option<bool>>,
     sheet: HeldTab,
+    columns: Vec<Columns>,
     rows_before: usize,
     row: OpenRow,
     cell: OpenCell,
 }
 
+/// Neighbouring columns that look alike.
+struct Columns {
+    /// Position of the first column behind them.
+    end: usize,
+    is_hidden: bool,
+    /// True if their cells are struck through, unless these have a style of their own.
+    is_struck: bool,
+}
+
 #[derive(Default)]
 struct OpenRow {
     repeats: usize,
+    is_struck: Option<bool>,
     is_hidden: bool,
     columns: usize,
     cells: Vec<Cell>,
@@ -54,7 +71,10 @@ struct OpenRow {
 struct OpenCell {
     repeats: usize,
     rows_spanned: usize,
-    is_struck: bool,
+    columns_spanned: usize,
+    /// `None` if the cell has the style of its row or column.
+    is_struck: Option<bool>,
+    runs: Runs,
     is_formula: bool,
     /// The value of anything but a text.
     stored: Option<(String, Form)>,
@@ -63,32 +83,43 @@ struct OpenCell {
 
 /// Returns the sheets; `None` if the archive is not an OpenDocument.
 pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<Option<Vec<HeldTab>>, ReadError> {
-    let mut archive = Archive::new(Cursor::new(bytes)).map_err(unreadable)?;
-    let Ok(part) = archive.by_name("content.xml") else { return Ok(None) };
-    let mut reader = xml::reader(BufReader::new(part));
+    let mut archive = Archive::new(Cursor::new(Cow::Borrowed(bytes))).map_err(unreadable)?;
+    if archive.by_name("content.xml").is_err() {
+        return Ok(None);
+    }
     let mut document = Document { held_bytes_max, ..Document::default() };
-    let mut buffer = Vec::new();
-    loop {
-        buffer.clear();
-        match reader.read_event_into(&mut buffer).map_err(unreadable)? {
-            Event::Start(element) => document.start(&element)?,
-            Event::End(element) => document.end(element.local_name().as_ref())?,
-            Event::Text(text) => document.add_text(&text, 1)?,
-            Event::GeneralRef(entity) => {
-                let name: &str = &entity;
-                document.add_text(&unescape(&format!("&{name};")).map_err(unreadable)?, 1)?;
-            }
-            Event::Eof if document.tabs.is_empty() => {
-                return Err(unreadable("it has no sheet, or a password"));
-            }
-            Event::Eof if document.open_elements > 0 => return Err(unreadable("its end is missing")),
-            Event::Eof => return Ok(Some(document.tabs)),
-            _ => {}
+    for name in ["styles.xml", "content.xml"] {
+        if let Ok(part) = archive.by_name(name) {
+            document.read(BufReader::new(part))?;
         }
     }
+    if document.tabs.is_empty() {
+        return Err(unreadable("it has no sheet, or a password"));
+    }
+    Ok(Some(document.tabs))
 }
 
 impl Document {
+    fn read(&mut self, part: impl BufRead) -> Result<(), ReadError> {
+        let mut reader = xml::reader(part);
+        let mut buffer = Vec::new();
+        loop {
+            buffer.clear();
+            match reader.read_event_into(&mut buffer).map_err(unreadable)? {
+                Event::Start(element) => self.start(&element)?,
+                Event::End(element) => self.end(element.local_name().as_ref())?,
+                Event::Text(text) => self.add_text(&text, 1)?,
+                Event::GeneralRef(entity) => {
+                    let name: &str = &entity;
+                    self.add_text(&unescape(&format!("&{name};")).map_err(unreadable)?, 1)?;
+                }
+                Event::Eof if self.open_elements > 0 => return Err(unreadable("its end is missing")),
+                Event::Eof => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
     fn start(&mut self, element: &BytesStart<'_>) -> Result<(), ReadError> {
         self.open_elements += 1;
         let local_name = element.local_name();
@@ -99,33 +130,36 @@ impl Document {
         }
         let text_of = |key: &str| attribute(element, key).unwrap_or_default();
         let count_of = |key: &str| text_of(key).parse::<u32>().unwrap_or(1) as usize;
+        let is_hidden = || ["collapse", "filter"].contains(&text_of("visibility").as_str());
+        let is_struck = |key: &str| Some(self.styles.is_struck(&attribute(element, key)?) == Some(true));
         match name {
-            "style" => {
-                self.style = text_of("name");
-                self.hold(CELL_BYTES + self.style.len() as u64)?;
-            }
-            "table-properties" if text_of("display") == "false" => {
-                self.hidden_styles.insert(std::mem::take(&mut self.style));
-            }
-            "text-properties" if !["", "none"].contains(&text_of("text-line-through-style").as_str()) => {
-                self.struck_styles.insert(std::mem::take(&mut self.style));
-            }
             "table" => {
-                let is_visible = !self.hidden_styles.contains(&text_of("style-name"));
+                let is_visible = !self.styles.is_hidden(&text_of("style-name"));
+                self.columns.clear();
                 self.sheet.tab = Tab { name: text_of("name"), is_visible, has_cells: true };
                 self.rows_before = 0;
                 self.hold((size_of::<HeldTab>() + self.sheet.tab.name.len()) as u64)?;
             }
+            "table-column" => {
+                let first = self.columns.last().map_or(0, |before| before.end);
+                let end = first + repeats(element, "number-columns-repeated")?;
+                let is_struck = is_struck("default-cell-style-name") == Some(true);
+                self.columns.push(Columns { end, is_hidden: is_hidden(), is_struck });
+                self.hold(CELL_BYTES)?;
+            }
             "table-row" => {
                 self.row.repeats = repeats(element, "number-rows-repeated")?;
-                self.row.is_hidden = ["collapse", "filter"].contains(&text_of("visibility").as_str());
+                self.row.is_hidden = is_hidden();
+                self.row.is_struck = is_struck("default-cell-style-name");
             }
             "table-cell" | "covered-table-cell" => {
                 let is_formula = attribute(element, "formula").is_some();
                 self.cell = OpenCell {
                     repeats: repeats(element, "number-columns-repeated")?,
                     rows_spanned: count_of("number-rows-spanned"),
-                    is_struck: self.struck_styles.contains(&text_of("style-name")),
+                    columns_spanned: count_of("number-columns-spanned"),
+                    is_struck: is_struck("style-name").or(self.row.is_struck),
+                    runs: Runs::default(),
                     is_formula: is_formula && text_of("value-type") != "string",
                     stored: stored_value(element, is_formula),
                     shown: String::new(),
@@ -136,7 +170,14 @@ impl Document {
                 self.add_text("\n", 1)?;
             }
             "s" | "tab" => self.add_text(" ", count_of("c"))?,
-            _ => {}
+            "span" => {
+                let outer = self.spans.last().copied().flatten();
+                self.spans.push(self.styles.is_struck(&text_of("style-name")).or(outer));
+            }
+            _ => {
+                let bytes = self.styles.start(element);
+                self.hold(bytes)?;
+            }
         }
         Ok(())
     }
@@ -146,12 +187,15 @@ impl Document {
         match name {
             _ if self.aside_depth > 0 => self.aside_depth -= 1,
             "p" => self.is_in_paragraph = false,
+            "span" => {
+                self.spans.pop();
+            }
             // A merged cell hides what the cells below it hold.
             "covered-table-cell" => self.row.columns += self.cell.repeats,
             "table-cell" => self.end_cell()?,
             "table-row" => self.end_row()?,
             "table" => self.tabs.push(std::mem::take(&mut self.sheet)),
-            _ => {}
+            _ => self.styles.end(name),
         }
         Ok(())
     }
@@ -160,6 +204,9 @@ impl Document {
         if self.is_in_paragraph && self.aside_depth == 0 {
             self.hold((text.len() * times) as u64)?;
             self.cell.shown.push_str(&text.repeat(times));
+            if !text.trim().is_empty() {
+                self.cell.runs.add(self.spans.last().copied().flatten());
+            }
         }
         Ok(())
     }
@@ -168,25 +215,41 @@ impl Document {
         let cell = std::mem::take(&mut self.cell);
         let first = self.row.columns;
         self.row.columns += cell.repeats;
+        let number = self.rows_before + 1;
+        if cell.rows_spanned > 1 || cell.columns_spanned > 1 {
+            self.hold(CELL_BYTES)?;
+            self.sheet.merged.push(Range {
+                first_row: number,
+                last_row: number + cell.rows_spanned.saturating_sub(1),
+                first_column: first,
+                last_column: first + cell.columns_spanned.saturating_sub(1),
+            });
+        }
+        // A column that is too narrow shows no value.
+        let is_cut = cell.shown.contains("###");
         let value = match content(&DataRef::SharedString(&cell.shown), false) {
             // An error is stored with the value 0.
-            Some(error @ (_, Form::Error)) if !cell.shown.contains("###") => Some(error),
+            Some(error @ (_, Form::Error)) if !is_cut => Some(error),
             shown => cell.stored.or(shown),
         };
         let is_uncalculated = cell.is_formula && cell.shown.is_empty();
         let Some((text, form)) = value.or_else(|| content(&DataRef::Empty, is_uncalculated)) else {
             return Ok(());
         };
-        self.hold((CELL_BYTES + text.len() as u64) * cell.repeats as u64)?;
-        let number = self.rows_before + 1;
-        let unit = if form == Form::Number { unit_in(&cell.shown) } else { None };
-        for column in first..self.row.columns {
-            self.row.cells.push(Cell { column, text: text.clone(), form });
-            self.sheet.appearance.struck_cells.extend(cell.is_struck.then_some((number, column)));
-            self.sheet.appearance.units.extend(unit.map(|unit| ((number, column), unit)));
+        let mut model = Cell::new(first, text, form);
+        // Programs that do not format write no paragraph at all.
+        if !is_cut && !cell.shown.is_empty() {
+            show(&mut model, &cell.shown);
         }
-        if cell.rows_spanned > 1 {
-            self.sheet.merged.insert((first, number), self.rows_before + cell.rows_spanned);
+        model.look.is_row_hidden = self.row.is_hidden;
+        self.hold(memory_of(&model).saturating_mul(cell.repeats as u64))?;
+        for column in first..self.row.columns {
+            let columns = self.columns.get(self.columns.partition_point(|columns| columns.end <= column));
+            let is_struck = cell.is_struck.unwrap_or(columns.is_some_and(|columns| columns.is_struck));
+            let mut copy = Cell { column, ..model.clone() };
+            copy.look.strike = cell.runs.strike(is_struck);
+            copy.look.is_column_hidden = columns.is_some_and(|columns| columns.is_hidden);
+            self.row.cells.push(copy);
         }
         Ok(())
     }
@@ -198,12 +261,11 @@ impl Document {
         if row.cells.is_empty() {
             return Ok(());
         }
-        let row_bytes: u64 = row.cells.iter().map(|cell| CELL_BYTES + cell.text.len() as u64).sum();
+        let row_bytes: u64 = row.cells.iter().map(memory_of).sum();
         let copies = row.repeats.saturating_sub(1) as u64;
         self.hold(row_bytes.saturating_mul(copies))?;
         for number in first..=self.rows_before {
             self.sheet.cells.extend(row.cells.iter().map(|cell| (number, cell.clone())));
-            self.sheet.appearance.hidden_rows.extend(row.is_hidden.then_some(number));
         }
         Ok(())
     }
@@ -220,6 +282,10 @@ impl Document {
     }
 }
 
+fn memory_of(cell: &Cell) -> u64 {
+    CELL_BYTES + cell.text_bytes() as u64
+}
+
 /// Reads how often a row or a cell occurs. A guess would drop a row, or move values to other columns.
 fn repeats(element: &BytesStart<'_>, key: &str) -> Result<usize, ReadError> {
     let Some(text) = attribute(element, key) else { return Ok(1) };
@@ -227,7 +293,7 @@ fn repeats(element: &BytesStart<'_>, key: &str) -> Result<usize, ReadError> {
     count.map(|count| count as usize).ok_or_else(|| unreadable(format!("{key} is {text}")))
 }
 
-/// Returns a number, a date in ISO 8601, or a time of day as the part of a day that `.xlsx` stores.
+/// Returns a number or a text. Dates and times become the days that `.xlsx` stores.
 fn stored_value(cell: &BytesStart<'_>, is_formula: bool) -> Option<(String, Form)> {
     match attribute(cell, "value-type")?.as_str() {
         "float" | "percentage" | "currency" => {
@@ -235,13 +301,14 @@ fn stored_value(cell: &BytesStart<'_>, is_formula: bool) -> Option<(String, Form
         }
         "date" => {
             let date = attribute(cell, "date-value")?;
-            let midnight = if date.contains('T') { "" } else { "T00:00:00" };
-            Some((date + midnight, Form::Text))
+            let Ok(moment) = date.parse::<DateTime>() else { return Some((date, Form::Text)) };
+            Some(in_days(moment.duration_since(Epoch::Year1900.day_zero().into())))
         }
-        "time" => {
-            let since_midnight: SignedDuration = attribute(cell, "time-value")?.parse().ok()?;
-            Some(((since_midnight.as_secs_f64() / SECONDS_PER_DAY).to_string(), Form::Date))
-        }
+        "time" => Some(in_days(attribute(cell, "time-value")?.parse().ok()?)),
         _ => content(&DataRef::String(attribute(cell, "string-value")?), false),
     }
+}
+
+fn in_days(duration: SignedDuration) -> (String, Form) {
+    (days(duration.as_secs_f64() / SECONDS_PER_DAY), Form::Date)
 }

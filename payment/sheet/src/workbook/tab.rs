@@ -1,18 +1,15 @@
 //! One sheet of a workbook, in the form that all formats share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use calamine::{DataRef, SheetType, SheetVisible};
 
-use calamine::{DataRef, Dimensions, SheetType, SheetVisible};
-
+use super::merged::Range;
+use crate::date::SECONDS_PER_DAY;
 use crate::row::{Cell, Form};
 use crate::words;
 
 /// Memory of a cell that is held, without its characters.
 pub(super) const CELL_BYTES: u64 = 96;
-/// Signs in a number format that make a number look like something else than yuan or packets.
-const UNITS: [&str; 12] = ["万", "萬", "千", "亿", "分", "美元", "港", "USD", "$", "€", "£", "%"];
-/// Built-in formats that show the currency of the reader's locale.
-const LOCAL_CURRENCY_FORMATS: [u32; 6] = [5, 6, 7, 8, 42, 44];
+const _: () = assert!(size_of::<(usize, Cell)>() as u64 <= CELL_BYTES);
 
 /// One sheet in the list of a workbook.
 #[derive(Clone, Default)]
@@ -23,27 +20,13 @@ pub struct Tab {
     pub has_cells: bool,
 }
 
-/// The last row of each range of merged cells, by its column and first row.
-pub type Merged = BTreeMap<(usize, usize), usize>;
-
-/// The ways in which a sheet shows a person something else than its values. Cells are (row, column).
-#[derive(Clone, Debug, Default)]
-pub struct Appearance {
-    /// Rows that are hidden or filtered out.
-    pub hidden_rows: BTreeSet<usize>,
-    pub struck_cells: BTreeSet<(usize, usize)>,
-    /// Cells whose number format adds a unit other than yuan.
-    pub units: BTreeMap<(usize, usize), &'static str>,
-}
-
 /// A sheet that is held in memory as a whole.
 #[derive(Default)]
 pub(super) struct HeldTab {
     pub tab: Tab,
     /// The cells that hold something, in order, each with the number of its row.
     pub cells: Vec<(usize, Cell)>,
-    pub merged: Merged,
-    pub appearance: Appearance,
+    pub merged: Vec<Range>,
 }
 
 impl Tab {
@@ -56,26 +39,9 @@ impl Tab {
     }
 }
 
-pub(super) fn merged(ranges: &[Dimensions]) -> Merged {
-    let entry = |range: &Dimensions| {
-        let (first_row, column) = range.start;
-        let (last_row, _) = range.end;
-        ((column as usize, first_row as usize + 1), last_row as usize + 1)
-    };
-    ranges.iter().map(entry).collect()
-}
-
-/// Returns the unit other than yuan that a number format adds.
-pub(super) fn unit_of_format(id: Option<u32>, code: &str) -> Option<&'static str> {
-    if id.is_some_and(|id| LOCAL_CURRENCY_FORMATS.contains(&id)) {
-        return None;
-    }
-    // `[$¥-804]` is the notation for any currency.
-    unit_in(&code.replace("[$", "["))
-}
-
-pub(super) fn unit_in(text: &str) -> Option<&'static str> {
-    UNITS.into_iter().find(|unit| text.contains(unit))
+/// Returns the digits of a time in days, to the second. Adding ten minutes again and again ends just before midnight.
+pub(super) fn days(days: f64) -> String {
+    ((days * SECONDS_PER_DAY).round() / SECONDS_PER_DAY).to_string()
 }
 
 /// Returns the text and the form of a cell; `None` if it is empty.

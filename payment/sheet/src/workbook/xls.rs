@@ -8,10 +8,11 @@ use std::panic::catch_unwind;
 use calamine::{Data, DataRef, Reader, Xls, XlsError, XlsOptions};
 use cfb::CompoundFile;
 
-use self::records::Flaw;
+use self::records::{Flaw, Looks};
 use super::archive::PACKED_BYTES_MAX;
+use super::merged::Range;
 use super::meter::too_large;
-use super::tab::{self, CELL_BYTES, HeldTab, Tab, content};
+use super::tab::{CELL_BYTES, HeldTab, Tab, content};
 use crate::date::Epoch;
 use crate::error::{Fault, ReadError};
 use crate::row::Cell;
@@ -32,7 +33,7 @@ fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch),
         error => locked_or_damaged().caused_by(error.into()),
     };
     let stream = stream(bytes).map_err(|error| refusal(XlsError::Io(error)))?;
-    let appearances = records::survey(&stream, held_bytes_max).map_err(|flaw| match flaw {
+    let looks = records::survey(&stream, held_bytes_max).map_err(|flaw| match flaw {
         Flaw::TooLarge => beyond_limit(),
         Flaw::Damaged => locked_or_damaged(),
     })?;
@@ -43,13 +44,14 @@ fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch),
     let mut xls = Xls::new_with_options(Cursor::new(bytes), options).map_err(refusal)?;
     let listed: Vec<Tab> = xls.sheets_metadata().iter().map(Tab::of).collect();
     let mut tabs: Vec<HeldTab> = Vec::new();
-    for (tab, appearance) in listed.into_iter().zip(appearances) {
+    for (tab, looks) in listed.into_iter().zip(looks) {
         if tabs.iter().any(|earlier| earlier.tab.name == tab.name) {
             return Err(locked_or_damaged());
         }
-        let cells = cells(&mut xls, &tab.name).map_err(refusal)?;
-        let merged = tab::merged(&xls.merge_cells_by_sheet_name(&tab.name).map_err(refusal)?);
-        tabs.push(HeldTab { tab, cells, merged, appearance });
+        let cells = cells(&mut xls, &tab.name, &looks).map_err(refusal)?;
+        let merged =
+            xls.merge_cells_by_sheet_name(&tab.name).map_err(refusal)?.iter().map(Range::of).collect();
+        tabs.push(HeldTab { tab, cells, merged });
     }
     let epoch = if xls.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 };
     Ok((tabs, epoch))
@@ -70,7 +72,7 @@ fn stream(bytes: &[u8]) -> io::Result<Vec<u8>> {
     Ok(stream)
 }
 
-fn cells(xls: &mut Xls<Cursor<&[u8]>>, name: &str) -> Result<Vec<(usize, Cell)>, XlsError> {
+fn cells(xls: &mut Xls<Cursor<&[u8]>>, name: &str, looks: &Looks) -> Result<Vec<(usize, Cell)>, XlsError> {
     let values = xls.worksheet_range(name)?;
     let formulas = xls.worksheet_formula(name)?;
     let (top, left) = values.start().unwrap_or_default();
@@ -80,7 +82,10 @@ fn cells(xls: &mut Xls<Cursor<&[u8]>>, name: &str) -> Result<Vec<(usize, Cell)>,
         let column = left + across as u32;
         let is_formula = formulas.get_value((row, column)).is_some_and(|formula| !formula.is_empty());
         if let Some((text, form)) = content(&borrowed(value), is_formula) {
-            cells.push((row as usize + 1, Cell { column: column as usize, text, form }));
+            let number = row as usize + 1;
+            let mut cell = Cell::new(column as usize, text, form);
+            looks.apply(number, &mut cell);
+            cells.push((number, cell));
         }
     }
     Ok(cells)

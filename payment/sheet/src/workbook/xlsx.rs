@@ -1,29 +1,47 @@
 //! Streams the cells of an `.xlsx` workbook whose archive was measured.
 
-use std::collections::BTreeSet;
-use std::io::Cursor;
+mod dimension;
+mod marks;
 
-use calamine::{Reader, Style, Xlsx};
+use std::borrow::Cow;
+use std::io::{BufReader, Cursor};
 
+use calamine::{Reader, Xlsx};
+
+use self::marks::Marks;
 use super::archive::unreadable;
-use super::tab::{self, Appearance, Merged, Tab, content};
+use super::merged::Range;
+use super::meter::Survey;
+use super::pattern::{Patterns, Style};
+use super::tab::{Tab, content};
 use super::xml::{self, Archive, attribute};
 use crate::date::Epoch;
 use crate::error::ReadError;
+use crate::look::Runs;
 use crate::row::Cell;
 
-const ROWS_MAX: usize = 1 << 20;
-
 pub(super) struct Streamed<'a> {
-    bytes: &'a [u8],
-    xlsx: Xlsx<Cursor<&'a [u8]>>,
-    has_merged_cells: bool,
+    xlsx: Xlsx<Cursor<Cow<'a, [u8]>>>,
+    archive: Archive<'a>,
+    survey: Survey,
+    /// Empty if no text has fonts of its own.
+    shared_runs: Vec<Runs>,
+    patterns: Patterns,
 }
 
 impl<'a> Streamed<'a> {
-    pub fn open(bytes: &'a [u8], has_merged_cells: bool) -> Result<Streamed<'a>, ReadError> {
-        let xlsx = Xlsx::new(Cursor::new(bytes)).map_err(unreadable)?;
-        Ok(Streamed { bytes, xlsx, has_merged_cells })
+    pub fn open(bytes: &'a [u8], survey: Survey) -> Result<Streamed<'a>, ReadError> {
+        let bytes = match survey.has_odd_dimension {
+            true => Cow::Owned(dimension::renamed(bytes).map_err(unreadable)?),
+            false => Cow::Borrowed(bytes),
+        };
+        let xlsx = Xlsx::new(Cursor::new(bytes.clone())).map_err(unreadable)?;
+        let mut archive = Archive::new(Cursor::new(bytes)).map_err(unreadable)?;
+        let shared_runs = match xml::index_of(&mut archive, "sharedStrings.xml").filter(|_| survey.has_runs) {
+            Some(index) => marks::shared_runs(BufReader::new(archive.by_index(index).map_err(unreadable)?))?,
+            None => Vec::new(),
+        };
+        Ok(Streamed { xlsx, archive, survey, shared_runs, patterns: Patterns::default() })
     }
 
     pub fn epoch(&self) -> Epoch {
@@ -38,68 +56,40 @@ impl<'a> Streamed<'a> {
         &mut self,
         tab: &str,
     ) -> Result<impl Iterator<Item = Result<(usize, Cell), ReadError>>, ReadError> {
-        let mut reader = self.xlsx.worksheet_cells_reader(tab).map_err(unreadable)?;
+        let mut values = self.xlsx.worksheet_cells_reader(tab).map_err(unreadable)?;
+        let styles = values.styles().iter().map(|style| style_of(style, &mut self.patterns));
+        let styles = styles.collect::<Result<Vec<Style>, ReadError>>()?;
+        let index = part_of(&mut self.archive, tab).ok_or_else(|| unreadable("a sheet is missing"))?;
+        let part = self.archive.by_index(index).map_err(unreadable)?;
+        let mut marks = Marks::new(BufReader::new(part), &self.shared_runs);
+        let is_calculated = !self.survey.awaits_calculation;
         let mut next = move || -> Result<Option<(usize, Cell)>, ReadError> {
-            while let Some(stored) = reader.next_cell_with_formula_metadata().map_err(unreadable)? {
+            while let Some(stored) = values.next_cell_with_formula_metadata().map_err(unreadable)? {
+                let mark = marks.next_mark()?;
+                let Some((text, form)) = content(&stored.value, stored.formula.is_some()) else { continue };
                 let (row, column) = stored.pos;
-                if let Some((text, form)) = content(&stored.value, stored.formula.is_some()) {
-                    return Ok(Some((row as usize + 1, Cell { column: column as usize, text, form })));
-                }
+                let mut cell = Cell::new(column as usize, text, form);
+                let style = styles.get(mark.style).cloned().unwrap_or_default();
+                style.apply(&mut cell, mark.runs, is_calculated);
+                cell.look.is_row_hidden = mark.is_row_hidden;
+                cell.look.is_column_hidden = marks.is_column_hidden(cell.column);
+                return Ok(Some((row as usize + 1, cell)));
             }
             Ok(None)
         };
         Ok(std::iter::from_fn(move || next().transpose()))
     }
 
-    pub fn merged(&mut self, name: &str) -> Result<Merged, ReadError> {
-        if !self.has_merged_cells {
-            return Ok(Merged::new());
+    pub fn merged(&mut self, name: &str) -> Result<Vec<Range>, ReadError> {
+        if !self.survey.has_merged_cells {
+            return Ok(Vec::new());
         }
-        Ok(tab::merged(&self.xlsx.merge_cells_by_sheet_name(name).map_err(unreadable)?))
-    }
-
-    pub fn appearance(&mut self, tab: &str) -> Result<Appearance, ReadError> {
-        let mut appearance = Appearance { hidden_rows: self.hidden_rows(tab)?, ..Appearance::default() };
-        let mut reader = self.xlsx.worksheet_cells_reader(tab).map_err(unreadable)?;
-        let looks: Vec<_> = reader.styles().iter().map(|style| (is_struck(style), unit(style))).collect();
-        if looks.iter().all(|look| *look == (false, None)) {
-            return Ok(appearance);
-        }
-        while let Some((cell, style)) = reader.next_cell_with_style_id().map_err(unreadable)? {
-            let Some(&(is_struck, unit)) = looks.get(style) else { continue };
-            if content(cell.get_value(), false).is_none() {
-                continue;
-            }
-            let (row, column) = cell.get_position();
-            let place = (row as usize + 1, column as usize);
-            appearance.struck_cells.extend(is_struck.then_some(place));
-            appearance.units.extend(unit.map(|unit| (place, unit)));
-        }
-        Ok(appearance)
-    }
-
-    /// Reads the attributes of the rows, which calamine does not show.
-    fn hidden_rows(&self, tab: &str) -> Result<BTreeSet<usize>, ReadError> {
-        let mut archive = Archive::new(Cursor::new(self.bytes)).map_err(unreadable)?;
-        let mut hidden = BTreeSet::new();
-        let Some(part) = part_of(&mut archive, tab) else { return Ok(hidden) };
-        let mut number: usize = 0;
-        xml::for_each(&mut archive, part.trim_start_matches(['.', '/']), "row", &mut |row| {
-            let stated = attribute(row, "r").and_then(|digits| digits.parse().ok());
-            number = stated.unwrap_or(number.saturating_add(1));
-            let is_hidden = matches!(attribute(row, "hidden").as_deref(), Some("1" | "true"));
-            let is_flat =
-                attribute(row, "ht").is_some_and(|height| height.trim_matches(['0', '.']).is_empty());
-            if (is_hidden || is_flat) && number <= ROWS_MAX {
-                hidden.insert(number);
-            }
-        });
-        Ok(hidden)
+        Ok(self.xlsx.merge_cells_by_sheet_name(name).map_err(unreadable)?.iter().map(Range::of).collect())
     }
 }
 
 /// Follows the link from a sheet's name to its part.
-fn part_of(archive: &mut Archive<'_>, tab: &str) -> Option<String> {
+fn part_of(archive: &mut Archive<'_>, tab: &str) -> Option<usize> {
     let mut link = None;
     xml::for_each(archive, "workbook.xml", "sheet", &mut |sheet| {
         if attribute(sheet, "name").as_deref() == Some(tab) {
@@ -112,14 +102,14 @@ fn part_of(archive: &mut Archive<'_>, tab: &str) -> Option<String> {
             part = attribute(relationship, "Target");
         }
     });
-    part
+    xml::index_of(archive, part?.replace('\\', "/").trim_start_matches(['.', '/']))
 }
 
-fn is_struck(style: &Style) -> bool {
-    style.font.as_ref().is_some_and(|font| font.strikethrough)
-}
-
-fn unit(style: &Style) -> Option<&'static str> {
-    let format = style.number_format.as_ref()?;
-    tab::unit_of_format(format.format_id, &format.format_code)
+fn style_of(style: &calamine::Style, patterns: &mut Patterns) -> Result<Style, ReadError> {
+    let is_struck = style.font.as_ref().is_some_and(|font| font.strikethrough);
+    let pattern = match &style.number_format {
+        Some(format) => patterns.get(format.format_id.unwrap_or(0), Some(&format.format_code))?,
+        None => None,
+    };
+    Ok(Style { is_struck, pattern })
 }

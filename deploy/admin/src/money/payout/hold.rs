@@ -132,6 +132,14 @@ pub async fn check_build(kv: &dyn Kv, build: BuildId) -> Result<()> {
     Ok(())
 }
 
+/// The number of some users who have opened a packet. A mistyped id is not among them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KnownUsers {
+    pub count: u64,
+    /// False if users to whom nothing is released yet could not be counted.
+    pub is_exact: bool,
+}
+
 /// An operator's or a treasurer's access to the holds of one build. It needs none of the build's keys.
 pub struct Holds<'a> {
     pub connected: &'a Connected,
@@ -176,6 +184,26 @@ impl Holds<'_> {
             return None;
         }
         tokio::time::timeout(PENDING_WITHIN, Box::pin(self.count_pending(users))).await.ok()?.ok()
+    }
+
+    /// Counts those of these distinct users whom the event knows.
+    pub async fn known(&self, users: &[Login]) -> Result<KnownUsers> {
+        let mut without_purse = Vec::new();
+        for some in users.chunks(USERS_PER_REQUEST) {
+            let purses = store::purses(self.kv, &self.purse_ids(some)).await.map_err(store_error)?;
+            let pairs = some.iter().zip(purses);
+            without_purse.extend(pairs.filter(|(_, purse)| purse.is_none()).map(|(user, _)| *user));
+        }
+        let released = (users.len() - without_purse.len()) as u64;
+        let pending = if without_purse.is_empty() {
+            Some(Tally::default())
+        } else {
+            self.pending(&without_purse).await
+        };
+        Ok(KnownUsers {
+            count: released + pending.map_or(0, |tally| tally.count),
+            is_exact: pending.is_some(),
+        })
     }
 
     async fn count_pending(&self, users: &[Login]) -> Result<Tally> {

@@ -10,6 +10,8 @@ use admin::money::payout::hold::{
 use admin::money::payout::session::{orders, users};
 use admin::money::users::shown;
 use clap::Args;
+use finance::list_summary::ListSummary;
+use finance::user_list::{self, UserList};
 use serde::Serialize;
 use shell::options::Place;
 use shell::output::{Format, print};
@@ -52,6 +54,8 @@ struct Shown<'a> {
     dry_run: bool,
     /// Money that is opened and not released; `None` if it was not counted.
     pending: Option<Tally>,
+    /// The file of `--users`, if there is one.
+    list: Option<&'a ListSummary>,
     #[serde(flatten)]
     report: HoldReport,
 }
@@ -61,10 +65,8 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
     let HoldArgs { mut ids, users: file, place, consent, reason, dry_run } = args;
     check_reason(&reason)?;
     check_no_file(&ids)?;
-    if let Some(file) = file {
-        let named = std::mem::replace(&mut ids, finance::user_list::load(&file).map_err(failure)?);
-        ids.extend(named);
-    }
+    let list = file.map(|file| user_list::load(&file)).transpose().map_err(failure)?;
+    ids.extend(list.iter().flat_map(|list| &list.users).copied());
     ids.sort_unstable();
     ids.dedup();
     let (connected, build) = place.open()?;
@@ -72,12 +74,23 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
     let holds = Holds { connected: &connected, kv: &kv, build: &build };
     let event = &build.manifest.event;
     let name = build.name();
+    let list = match list {
+        Some(UserList { users, summary }) => {
+            let known = holds.known(&users).await?;
+            Some(summary.with_known(known.count, known.is_exact))
+        }
+        None => None,
+    };
+    let with_list = |text: String| match &list {
+        Some(list) => format!("{text}\n{}", list.describe()),
+        None => text,
+    };
     let report = if dry_run {
         holds.plan(&ids).await?
     } else {
         let preview = async {
             let report = holds.plan(&ids).await?;
-            Ok(describe(step, &name, &report, holds.pending(&ids).await, true))
+            Ok(with_list(describe(step, &name, &report, holds.pending(&ids).await, true)))
         };
         consent.check(event, Some(event), preview).await?;
         let meter = Meter::lines();
@@ -91,8 +104,8 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
         report
     };
     let pending = holds.pending(&ids).await;
-    let shown = Shown { event, build: build.manifest.build, dry_run, pending, report };
-    print(format, &shown, |shown| describe(step, &name, &shown.report, pending, dry_run))
+    let shown = Shown { event, build: build.manifest.build, dry_run, pending, list: list.as_ref(), report };
+    print(format, &shown, |shown| with_list(describe(step, &name, &shown.report, pending, dry_run)))
 }
 
 /// Refuses a list that was given in the place of a user, and would hold nobody.

@@ -1,15 +1,16 @@
 //! The cells of a batch whose text goes into the manifest: codes, names and accounts.
 
-use sheet::encoding::is_garbled;
+use sheet::check::{self, Meaning};
 use sheet::error::Fault;
-use sheet::number::{self, NumberError, SPREADSHEET_DIGITS, is_digits};
-use sheet::row::{Cell, Form};
+use sheet::number::{self, NumberError, is_digits};
+use sheet::remarks::is_stopgap;
+use sheet::row::Cell;
 use sheet::words::{self, Sum};
 use ticket::code;
 
 use super::{Id, RowReader, ambiguous, of_value};
 use crate::budget::column::Column;
-use crate::budget::{own_money, terms};
+use crate::budget::own_money;
 use crate::input_file::Origin;
 use crate::limits::NAME_BYTES_MAX;
 
@@ -53,12 +54,13 @@ impl<'a> RowReader<'a> {
             Err(NumberError::Ambiguous) => return self.wrong(column, cell, ambiguous()),
             _ => {}
         }
-        if terms::is_stopgap(text) || words::sum(text) == Some(Sum::Total) {
+        if is_stopgap(text) || words::sum(text) == Some(Sum::Total) {
             let fault = Fault::new("is not a number or a code", "write one like 101 or KH001")
                 .zh("不是编号", "请填写编号，如 101 或 KH001");
             return self.wrong(column, cell, fault);
         }
         self.name(column)?;
+        self.checked(column, cell, Meaning::Name)?;
         Some(Id { number: number_of(text), code: Some(text.to_owned()) })
     }
 
@@ -69,10 +71,6 @@ impl<'a> RowReader<'a> {
         } else if cell.text.contains(char::is_control) {
             Fault::new("holds a line break or another control character", "remove it")
                 .zh("含有换行或其他控制字符", "请删去")
-        } else if self.layout.origin == Origin::Person
-            && let Some(fault) = corruption(cell)
-        {
-            fault
         } else {
             return Some(cell);
         };
@@ -99,7 +97,7 @@ impl<'a> RowReader<'a> {
             |character: char| if character.is_numeric() { words::narrow(character) } else { character };
         let text: String = cell.text.chars().map(narrow_digit).collect();
         let account = without_apostrophe(&text);
-        if let Some(doubt) = doubt_about(account, cell.form) {
+        if let Some(doubt) = doubt_about(account) {
             self.warn(Column::Account, of_value(Column::Account, account, doubt));
         }
         Some(account.to_owned())
@@ -111,53 +109,12 @@ fn without_apostrophe(text: &str) -> &str {
     text.strip_prefix('\'').filter(|digits| is_digits(digits)).unwrap_or(text)
 }
 
-/// Returns what a spreadsheet or a wrong encoding has done to a text.
-fn corruption(cell: &Cell) -> Option<Fault> {
-    let retype = |english: &str, chinese: &str| {
-        let fault =
-            Fault::new(english, "format the column as text, then enter the values again from their source");
-        Some(fault.zh(chinese, "请把这一列设为文本格式，再按原始资料重新填写"))
-    };
-    if cell.form == Form::Date {
-        return retype("was turned into a date by a spreadsheet", "被表格软件变成了日期");
+fn doubt_about(account: &str) -> Option<Fault> {
+    if check::ends_in_zeros(account) {
+        return Some(check::rounded_to_zeros());
     }
-    if number::is_scientific(&cell.text) {
-        return retype("was rounded by a spreadsheet", "已被表格软件舍入");
-    }
-    if cell.form == Form::Number && (cell.text.len() > SPREADSHEET_DIGITS || !is_digits(&cell.text)) {
-        return retype(
-            &format!("is stored as a number, which a spreadsheet has rounded to {SPREADSHEET_DIGITS} digits"),
-            &format!("以数字形式保存，而表格软件只保留 {SPREADSHEET_DIGITS} 位"),
-        );
-    }
-    is_garbled(&cell.text).then(|| {
-        Fault::new(
-            "was garbled by a wrong encoding",
-            "take the file from its source again, as .xlsx or in UTF-8",
-        )
-        .zh("是乱码", "请重新导出为 .xlsx 或 UTF-8 文件")
-    })
-}
-
-fn doubt_about(account: &str, form: Form) -> Option<Fault> {
-    let tail = account.get(SPREADSHEET_DIGITS..).filter(|tail| is_digits(account) && !tail.is_empty());
-    let doubt = if form == Form::Number {
-        Fault::new(
-            "is stored as a number, which has no leading zeros",
-            "if it had any, enter it again as text",
-        )
-        .zh("以数字形式保存，开头的 0 会丢失", "如果原本以 0 开头，请按文本重新填写")
-    } else if tail.is_some_and(|tail| tail.bytes().all(|digit| digit == b'0')) {
-        Fault::new(
-            "ends in zeros, like a number that a spreadsheet has rounded",
-            "compare it with its source",
-        )
-        .zh("末尾全是 0，可能已被表格软件舍入", "请与原始资料核对")
-    } else if terms::is_stopgap(account) || account.contains("**") {
+    (is_stopgap(account) || account.contains("**")).then(|| {
         Fault::new("looks incomplete, but the refund will name it", "write the whole account")
             .zh("像是没有填全，但退款会用到它", "请填写完整的账户")
-    } else {
-        return None;
-    };
-    Some(doubt)
+    })
 }

@@ -21,7 +21,8 @@ pub(super) fn write(form: &Form, budget: &Budget, draft: &mut Draft, findings: &
         let has = |field: Field| form.cell(row, field).is_some();
         let sponsor =
             (has(Field::Sponsor) || has(Field::Link)).then(|| sponsor(form, row, budget, findings)).flatten();
-        if let (Some(sponsor), Some(link)) = (&sponsor, form.cell(row, Field::Link)) {
+        let link = has(Field::Link).then(|| form.value(row, Field::Link, findings)).flatten();
+        if let (Some(sponsor), Some(link)) = (&sponsor, link) {
             let (first, _) = links.entry(sponsor.clone()).or_insert_with(|| (link.text.clone(), row));
             if *first != link.text {
                 let fault = Fault::new("is this sponsor's second link", "keep one")
@@ -71,7 +72,10 @@ fn write_numbers(form: &Form, row: &Row, draft: &mut Draft, findings: &mut Findi
     for (field, default) in [(Field::Weight, Some("1")), (Field::Exposures, None)] {
         let fault = Fault::new("is not a whole number", "write digits only").zh("不是整数", "请只填数字");
         let number = match form.cell(row, field) {
-            Some(cell) => whole(cell).or_else(|| form.wrong(row, field, fault, findings)),
+            Some(_) => {
+                let cell = form.value(row, field, findings);
+                cell.and_then(|cell| whole(cell).or_else(|| form.wrong(row, field, fault, findings)))
+            }
             None => default.map(str::to_owned),
         };
         if let Some(number) = number {

@@ -5,19 +5,19 @@
 use std::collections::BTreeMap;
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+use sheet::check::Meaning;
 use sheet::error::{Fault, quoted};
 use sheet::number::{self, DecimalMark, Notation};
 use sheet::row::{self, Cell, Row};
-use sheet::time;
+use sheet::{remarks, time};
 use world::text::Language;
 
 use super::catalogue::{CATALOGUE, Setting, Value};
 use super::draft::{Draft, Source, string};
 use super::percent::Percent;
-use crate::budget::findings::{Findings, about};
+use crate::budget::findings::Findings;
 use crate::budget::form::{Field, Form};
 use crate::budget::header::Title;
-use crate::budget::terms;
 
 const SECONDS_PER_MINUTE: u64 = 60;
 /// Remarks behind a setting's name. Any other could name a different unit.
@@ -60,7 +60,7 @@ fn rows_by_key<'a>(form: &'a Form, findings: &mut Findings) -> BTreeMap<&'static
         let Some(cell) = form.value(row, Field::Setting, findings) else { continue };
         let Title { name, remark } = Title::of(cell);
         let is_named = |setting: &&Setting| {
-            setting.chinese == name || terms::key(setting.name(Language::English)) == name
+            setting.chinese == name || remarks::key(setting.name(Language::English)) == name
         };
         let setting = CATALOGUE.iter().find(is_named).filter(|_| HARMLESS_REMARKS.contains(&remark.as_str()));
         let fault = match setting {
@@ -88,16 +88,21 @@ fn value(form: &Form, row: Option<&Row>, setting: &Setting, findings: &mut Findi
     let english = setting.name(Language::English);
     let place = form.place(row.unwrap_or(form.head()), Field::Value);
     let is_limit = setting.value == Value::Whole && !setting.is_required();
-    let is_set = |cell: &Cell| !(is_limit && NO_LIMIT.contains(&terms::key(&cell.text).as_str()));
+    let is_set = |cell: &Cell| !(is_limit && NO_LIMIT.contains(&remarks::key(&cell.text).as_str()));
     let Some(row) = row.filter(|row| form.cell(row, Field::Value).is_some_and(is_set)) else {
         if setting.is_required() {
             let fault =
                 Fault::new("is not set", format!("fill in {english}")).zh("没有填写", setting.chinese_note);
-            findings.refuse(place, about(english, setting.chinese, fault));
+            findings.refuse(place, fault.about(english, setting.chinese));
         }
         return None;
     };
-    let cell = form.value(row, Field::Value, findings)?;
+    let meaning = match setting.value {
+        Value::Text | Value::Minutes => Meaning::Text,
+        Value::Whole | Value::Yuan => Meaning::Quantity,
+        Value::Percent => Meaning::Percentage,
+    };
+    let cell = form.value_as(row, Field::Value, meaning, findings)?;
     let (value, wanted) = match setting.value {
         Value::Text => (text(cell, setting), "text, in a cell that is formatted as text"),
         Value::Whole => (whole(cell), "a whole number"),
@@ -109,7 +114,7 @@ fn value(form: &Form, row: Option<&Row>, setting: &Setting, findings: &mut Findi
         let found = quoted(&cell.text);
         let fault = Fault::new(format!("cannot be {found}"), format!("write {wanted}"))
             .zh(format!("不能是 {found}"), setting.chinese_note);
-        findings.refuse(place, about(english, setting.chinese, fault));
+        findings.refuse(place, fault.about(english, setting.chinese));
     }
     value
 }
@@ -119,7 +124,7 @@ pub(super) fn notation(cell: &Cell) -> Notation {
 }
 
 fn text(cell: &Cell, setting: &Setting) -> Option<String> {
-    let is_beijing_time = setting.key == "timezone" && terms::key(&cell.text) == "北京时间";
+    let is_beijing_time = setting.key == "timezone" && remarks::key(&cell.text) == "北京时间";
     let text = if is_beijing_time { "Asia/Shanghai" } else { &cell.text };
     (cell.form != row::Form::Date).then(|| string(text))
 }

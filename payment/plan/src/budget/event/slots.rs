@@ -1,13 +1,14 @@
 //! The timetable: one slot in each row, with its share of every kind of packet. It gives the scheme `A`.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use sheet::date::{self, Epoch};
 use sheet::error::Fault;
-use sheet::row::{Cell, Row};
+use sheet::row::{self, Cell, Row};
 use sheet::time::{self, TimeError};
 use ticket::record::Kind;
 use world::UnixMs;
@@ -19,6 +20,8 @@ use crate::budget::findings::Findings;
 use crate::budget::form::{Field, Form};
 
 const SECONDS_PER_DAY: f64 = 86_400.0;
+/// The numbers of days that are a time between 24:00 and 48:00.
+const SECOND_DAY: Range<f64> = 1.0..2.0;
 const SIXTY: u32 = 60;
 
 struct Slot<'a> {
@@ -103,7 +106,10 @@ impl Timetable<'_> {
                 .zh("与“日期”一列不是同一天", "请使两者一致");
             return self.form.wrong(row, Field::Start, fault, findings);
         }
-        let end = self.time(row, Field::End, Some(first_day), findings)?;
+        let mut end = self.time(row, Field::End, Some(first_day), findings)?;
+        if end <= start && self.form.cell(row, Field::End).and_then(after_midnight).is_some() {
+            end = self.time(row, Field::End, first_day.tomorrow().ok(), findings)?;
+        }
         if end <= start {
             let fault = Fault::new(
                 "the slot does not end after it starts",
@@ -133,7 +139,10 @@ impl Timetable<'_> {
     /// Reads a date with a time, or a time of that `day`.
     fn time(&self, row: &Row, field: Field, day: Option<Date>, findings: &mut Findings) -> Option<Timestamp> {
         let cell = self.form.value(row, field, findings)?;
-        let shown = self.epoch_of(cell).and_then(|epoch| as_shown(&cell.text, epoch));
+        // A start that shows 24:10 is not on the day of its row.
+        let shows_clock = || cell.look.shown.as_deref().is_some_and(|shown| time::of_day(shown).is_some());
+        let wrapped = after_midnight(cell).filter(|_| field == Field::End || shows_clock());
+        let shown = wrapped.or_else(|| as_shown(&cell.text, self.epoch_of(cell)?));
         let text = shown.as_deref().unwrap_or(&cell.text);
         let at = match (time::of_day(text), day) {
             (Some(_), Some(day)) => time::instant(&format!("{day} {text}"), self.zone),
@@ -208,14 +217,21 @@ impl Timetable<'_> {
     }
 }
 
+fn clock(part_of_day: f64) -> String {
+    let seconds = (part_of_day * SECONDS_PER_DAY).round() as u32;
+    let minutes = seconds / SIXTY;
+    format!("{:02}:{:02}:{:02}", minutes / SIXTY, minutes % SIXTY, seconds % SIXTY)
+}
+
+/// Returns the time of day of a time that a formula has carried past midnight.
+fn after_midnight(cell: &Cell) -> Option<String> {
+    let days: f64 = cell.text.parse().ok().filter(|_| cell.form == row::Form::Date)?;
+    SECOND_DAY.contains(&days).then(|| clock(days.fract()))
+}
+
 /// Returns a workbook's number of days as a time of day, with its date if it has one.
 fn as_shown(digits: &str, epoch: Epoch) -> Option<String> {
     let days: f64 = digits.parse().ok()?;
-    let clock = |part_of_day: f64| {
-        let seconds = (part_of_day * SECONDS_PER_DAY).round() as u32;
-        let minutes = seconds / SIXTY;
-        format!("{:02}:{:02}:{:02}", minutes / SIXTY, minutes % SIXTY, seconds % SIXTY)
-    };
     if (0.0..=1.0).contains(&days) {
         return Some(clock(days));
     }

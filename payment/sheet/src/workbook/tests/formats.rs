@@ -5,6 +5,7 @@ use std::io::{Cursor, Write};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
+use crate::look::{Look, Strike};
 use crate::row::cell_name;
 use crate::workbook::Workbook;
 
@@ -16,6 +17,10 @@ fn open(bytes: &[u8]) -> Result<Workbook<'_>, String> {
 fn values(workbook: &mut Workbook<'_>) -> Vec<String> {
     let cells = workbook.cells("s").unwrap().map(Result::unwrap);
     cells.map(|(row, cell)| format!("{}={}", cell_name(None, cell.column, row), cell.text)).collect()
+}
+
+fn looks(workbook: &mut Workbook<'_>) -> Vec<Look> {
+    workbook.cells("s").unwrap().map(|cell| cell.unwrap().1.look).collect()
 }
 
 fn ods(rows: &str) -> Vec<u8> {
@@ -45,12 +50,43 @@ fn an_ods_cell_has_its_stored_value_its_place_and_its_appearance() {
           <table-cell formula="of:=1/0" value-type="float" value="0"><p>#DIV/0!</p></table-cell>
         </table-row>"#);
     let mut workbook = open(&bytes).unwrap();
-    let expected = ["A3=A& B", "B3=1.255", "C3=1.255", "B4=2027-01-20T00:00:00", "C4=0.75", "D4=#DIV/0!"];
+    let expected = ["A3=A& B", "B3=1.255", "C3=1.255", "B4=46407", "C4=0.75", "D4=#DIV/0!"];
     assert_eq!(values(&mut workbook), expected);
-    assert_eq!(workbook.merged("s").unwrap(), [((0, 3), 4)].into());
-    let appearance = workbook.appearance("s").unwrap();
-    assert_eq!(appearance.hidden_rows, [4].into());
-    assert_eq!(appearance.struck_cells, [(4, 1)].into());
+    let looks = looks(&mut workbook);
+    assert_eq!(looks[0], Look { rows_below: 1, ..Look::default() });
+    assert_eq!(looks[1].shown.as_deref(), Some("¥1.26"));
+    assert!(looks[3].is_row_hidden);
+    assert_eq!(looks[3].strike, Strike::Whole);
+}
+
+#[test]
+fn an_ods_text_is_struck_by_its_column_by_an_inherited_style_or_in_part() {
+    let bytes = ods(r#"
+        <style name="heir" parent-style-name="gone"/>
+        <style name="part"><text-properties text-line-through-type="single"/></style>
+        <table-column default-cell-style-name="gone" number-columns-repeated="2"/>
+        <table-row>
+          <table-cell><p>a</p></table-cell>
+          <table-cell style-name="Default"><p>b</p></table-cell>
+          <table-cell style-name="heir"><p>c</p></table-cell>
+          <table-cell><p><span style-name="part">440</span> 500</p></table-cell>
+        </table-row>"#);
+    let strikes: Vec<Strike> = looks(&mut open(&bytes).unwrap()).iter().map(|look| look.strike).collect();
+    assert_eq!(strikes, [Strike::Whole, Strike::None, Strike::Whole, Strike::Part]);
+}
+
+#[test]
+fn an_ods_time_that_is_a_moment_short_of_midnight_is_midnight() {
+    let cell = r#"<table-cell value-type="date" date-value="2027-01-19T23:59:59.98"/>"#;
+    let bytes = ods(&format!("<table-row>{cell}</table-row>"));
+    assert_eq!(values(&mut open(&bytes).unwrap()), ["A1=46407"]);
+}
+
+#[test]
+fn a_workbook_with_too_many_number_formats_is_refused() {
+    let mut patterns = crate::workbook::pattern::Patterns::default();
+    let mut results = (0..3_000).map(|number| patterns.get(164, Some(&format!("0\"{number}\""))));
+    assert!(results.any(|result| result.is_err_and(|error| error.to_string().contains("number formats"))));
 }
 
 #[test]
@@ -104,10 +140,8 @@ fn an_xls_cell_has_its_value_its_place_and_its_appearance() {
     let bytes = xls(["KH", "001"], &[hidden_row, shared_text_cell(1), struck_number, merged]);
     let mut workbook = open(&bytes).unwrap();
     assert_eq!(values(&mut workbook), ["B2=KH001", "C3=88.8"]);
-    assert_eq!(workbook.merged("s").unwrap(), [((1, 2), 3)].into());
-    let appearance = workbook.appearance("s").unwrap();
-    assert_eq!(appearance.hidden_rows, [3].into());
-    assert_eq!(appearance.struck_cells, [(3, 2)].into());
+    let struck = Look { is_row_hidden: true, strike: Strike::Whole, ..Look::default() };
+    assert_eq!(looks(&mut workbook), [Look { rows_below: 1, ..Look::default() }, struck]);
 }
 
 #[test]
@@ -157,6 +191,6 @@ fn a_unit_in_a_number_format_is_seen() {
     for bytes in [ods(&format!("<table-row>{plain}{scaled}</table-row>")), xls(["a", "b"], &[two_numbers])] {
         let mut workbook = open(&bytes).unwrap();
         assert_eq!(values(&mut workbook), ["A1=1", "B1=1"]);
-        assert_eq!(workbook.appearance("s").unwrap().units, [((1, 1), "万")].into());
+        assert!(looks(&mut workbook)[1].shown.as_ref().is_some_and(|shown| shown.starts_with("1万")));
     }
 }

@@ -1,5 +1,5 @@
-//! Walks the records of an `.xls` workbook (BIFF8) for hidden rows, struck cells, units, and the memory that
-//! calamine needs: it copies a shared text or formula into every cell that uses it.
+//! Walks the records of an `.xls` workbook (BIFF8) for the looks of its cells, and for the memory that calamine
+//! needs: it copies a shared text or formula into every cell that uses it.
 //!
 //! ```text
 //!   record   type u16 | length u16 | data             numbers are little-endian
@@ -7,14 +7,18 @@
 //! ```
 //! It refuses the damage at which calamine would panic or drop cells. calamine refuses the rest afterwards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::workbook::tab::{Appearance, CELL_BYTES, unit_of_format};
+use crate::look::Runs;
+use crate::row::Cell;
+use crate::workbook::pattern::{Patterns, SHOWN_BYTES_MAX, Style};
+use crate::workbook::tab::CELL_BYTES;
 
 const FORMULA: u16 = 0x0006;
 const END: u16 = 0x000a;
 const FONT: u16 = 0x0031;
 const CONTINUE: u16 = 0x003c;
+const COLUMNS: u16 = 0x007d;
 const SHEET: u16 = 0x0085;
 const NUMBERS: u16 = 0x00bd;
 const STYLE: u16 = 0x00e0;
@@ -38,13 +42,15 @@ const FONT_FLAGS_AT: usize = 2;
 const ROW_FLAGS_AT: usize = 12;
 const STYLE_PATTERN_AT: usize = 2;
 const PATTERN_FLAGS_AT: usize = 4;
-/// The built-in number formats `0%` and `0.00%`, which no record defines.
-const PERCENT_PATTERNS: [usize; 2] = [9, 10];
+const COLUMN_WIDTH_AT: usize = 4;
+const COLUMN_FLAGS_AT: usize = 8;
+const COLUMNS_MAX: usize = 256;
 const RANGE_BYTES: usize = 8;
 /// Bytes of each style and value in a record of several numbers.
 const STYLED_NUMBER_BYTES: usize = 6;
 const IS_STRUCK: usize = 0x08;
-const IS_HIDDEN: usize = 0x20;
+const IS_ROW_HIDDEN: usize = 0x20;
+const IS_COLUMN_HIDDEN: usize = 0x01;
 /// No font has this number, so the later ones are off by one.
 const SKIPPED_FONT: usize = 4;
 
@@ -53,7 +59,6 @@ const COUNTS_BYTES: usize = 8;
 const IS_WIDE: usize = 0x01;
 const HAS_PHONETICS: usize = 0x04;
 const HAS_RUNS: usize = 0x08;
-const RUN_BYTES: usize = 4;
 /// Memory for each byte of a record or character of a text, once it is decoded.
 const GROWTH: usize = 3;
 const SHEETS_MAX: usize = 1024;
@@ -64,9 +69,19 @@ pub(super) enum Flaw {
     Damaged,
 }
 
-struct Style {
-    is_struck: bool,
-    unit: Option<&'static str>,
+/// The looks of the cells of one sheet.
+#[derive(Default)]
+pub(super) struct Looks {
+    hidden_rows: BTreeSet<usize>,
+    hidden_columns: BTreeSet<usize>,
+    /// The cells that are not plain, by row and column.
+    styled: BTreeMap<(usize, usize), (Style, Runs)>,
+}
+
+#[derive(Clone, Copy)]
+struct SharedText {
+    characters: usize,
+    runs: Runs,
 }
 
 /// The records before the first sheet.
@@ -74,11 +89,30 @@ struct Style {
 struct Globals {
     sheet_offsets: Vec<usize>,
     styles: Vec<Style>,
-    text_lengths: Vec<usize>,
+    texts: Vec<SharedText>,
 }
 
-/// Returns the appearance of each sheet. `TooLarge` if the workbook needs more memory than `held_bytes_max`.
-pub(super) fn survey(stream: &[u8], held_bytes_max: u64) -> Result<Vec<Appearance>, Flaw> {
+impl Looks {
+    pub fn apply(&self, row: usize, cell: &mut Cell) {
+        if let Some((style, runs)) = self.styled.get(&(row, cell.column)) {
+            // Programs that do not calculate give a formula an empty text in this format, never 0.
+            style.apply(cell, *runs, true);
+        }
+        cell.look.is_row_hidden = self.hidden_rows.contains(&row);
+        cell.look.is_column_hidden = self.hidden_columns.contains(&cell.column);
+    }
+
+    fn add_columns(&mut self, data: &[u8]) {
+        let is_hidden = number::<u16>(data, COLUMN_FLAGS_AT) & IS_COLUMN_HIDDEN != 0;
+        if is_hidden || number::<u16>(data, COLUMN_WIDTH_AT) == 0 {
+            let last = number::<u16>(data, COLUMN_AT).min(COLUMNS_MAX);
+            self.hidden_columns.extend(number::<u16>(data, 0)..=last);
+        }
+    }
+}
+
+/// Returns the looks of each sheet. `TooLarge` if the workbook needs more memory than `held_bytes_max`.
+pub(super) fn survey(stream: &[u8], held_bytes_max: u64) -> Result<Vec<Looks>, Flaw> {
     let globals = Globals::read(stream, (held_bytes_max / CELL_BYTES) as usize).ok_or(Flaw::TooLarge)?;
     let mut room = held_bytes_max;
     let sheets = globals.sheet_offsets.iter().map(|offset| stream.get(*offset..).unwrap_or_default());
@@ -100,14 +134,18 @@ fn number<T>(data: &[u8], at: usize) -> usize {
     bytes.iter().rfold(0, |number, byte| (number << u8::BITS) | usize::from(*byte))
 }
 
-/// Reads the record of a number format, and returns the unit that it adds.
-fn unit_of_pattern(data: &[u8]) -> Option<&'static str> {
+fn is_struck(fonts: &[bool], font: usize) -> bool {
+    fonts.get(font - usize::from(font > SKIPPED_FONT)) == Some(&true)
+}
+
+/// Reads the record of a number format, and returns its code.
+fn code_of_pattern(data: &[u8]) -> Option<String> {
     let (flags, characters) = data.get(PATTERN_FLAGS_AT..)?.split_first()?;
     let code: Vec<u16> = match usize::from(*flags) & IS_WIDE {
         0 => characters.iter().copied().map(u16::from).collect(),
         _ => characters.chunks(size_of::<u16>()).map(|pair| number::<u16>(pair, 0) as u16).collect(),
     };
-    unit_of_format(Some(number::<u16>(data, 0) as u32), &String::from_utf16_lossy(&code))
+    Some(String::from_utf16_lossy(&code))
 }
 
 /// Returns the column and the style of each cell in a record.
@@ -130,21 +168,21 @@ impl Globals {
     fn read(stream: &[u8], texts_max: usize) -> Option<Globals> {
         let mut globals = Globals::default();
         let mut struck_fonts = Vec::new();
-        let mut units = BTreeMap::from(PERCENT_PATTERNS.map(|id| (id, "%")));
+        let mut codes = BTreeMap::new();
+        let mut patterns = Patterns::default();
         let mut records = records(stream).take_while(|(kind, _)| *kind != END).peekable();
         while let Some((kind, data)) = records.next() {
             match kind {
                 SHEET => globals.sheet_offsets.push(number::<u32>(data, 0)),
                 FONT => struck_fonts.push(number::<u16>(data, FONT_FLAGS_AT) & IS_STRUCK != 0),
                 NUMBER_PATTERN => {
-                    units.extend(unit_of_pattern(data).map(|unit| (number::<u16>(data, 0), unit)))
+                    codes.extend(code_of_pattern(data).map(|code| (number::<u16>(data, 0), code)))
                 }
                 STYLE => {
-                    let font = number::<u16>(data, 0);
-                    let position = font - usize::from(font > SKIPPED_FONT);
-                    let is_struck = struck_fonts.get(position) == Some(&true);
-                    let unit = units.get(&number::<u16>(data, STYLE_PATTERN_AT)).copied();
-                    globals.styles.push(Style { is_struck, unit });
+                    let is_struck = is_struck(&struck_fonts, number::<u16>(data, 0));
+                    let id = number::<u16>(data, STYLE_PATTERN_AT);
+                    let pattern = patterns.get(id as u32, codes.get(&id).map(String::as_str)).ok()?;
+                    globals.styles.push(Style { is_struck, pattern });
                     if globals.styles.len() > usize::from(u16::MAX) {
                         return None;
                     }
@@ -152,18 +190,17 @@ impl Globals {
                 SHARED_TEXTS => {
                     let more = std::iter::from_fn(|| Some(records.next_if(|(kind, _)| *kind == CONTINUE)?.1));
                     let mut texts = SharedTexts { data: data.get(COUNTS_BYTES..).unwrap_or_default(), more };
-                    globals.text_lengths =
-                        std::iter::from_fn(|| texts.next_length()).take(texts_max).collect();
+                    globals.texts =
+                        std::iter::from_fn(|| texts.next_text(&struck_fonts)).take(texts_max).collect();
                 }
                 _ => {}
             }
         }
-        (globals.sheet_offsets.len() <= SHEETS_MAX && globals.text_lengths.len() < texts_max)
-            .then_some(globals)
+        (globals.sheet_offsets.len() <= SHEETS_MAX && globals.texts.len() < texts_max).then_some(globals)
     }
 
-    fn survey_sheet(&self, sheet: &[u8], room: &mut u64) -> Result<Appearance, Flaw> {
-        let mut appearance = Appearance::default();
+    fn survey_sheet(&self, sheet: &[u8], room: &mut u64) -> Result<Looks, Flaw> {
+        let mut looks = Looks::default();
         let mut formulas = 0;
         let mut longest_shared_formula = 0;
         // A chart has a beginning and an end of its own.
@@ -171,18 +208,22 @@ impl Globals {
         for (kind, data) in records(sheet) {
             let row = number::<u16>(data, 0) + 1;
             let mut size = HEAD_BYTES + data.len();
+            let mut runs = Runs::default();
             match kind {
                 BEGIN => depth += 1,
                 END if depth <= 1 => {
                     reserve(room, (formulas * longest_shared_formula * GROWTH) as u64)?;
-                    return Ok(appearance);
+                    return Ok(looks);
                 }
                 END => depth -= 1,
-                ROW if number::<u16>(data, ROW_FLAGS_AT) & IS_HIDDEN != 0 => {
-                    appearance.hidden_rows.insert(row);
+                ROW if number::<u16>(data, ROW_FLAGS_AT) & IS_ROW_HIDDEN != 0 => {
+                    looks.hidden_rows.insert(row);
                 }
+                COLUMNS => looks.add_columns(data),
                 SHARED_TEXT_CELL => {
-                    size += self.text_lengths.get(number::<u32>(data, TEXT_INDEX_AT)).ok_or(Flaw::Damaged)?
+                    let text = self.texts.get(number::<u32>(data, TEXT_INDEX_AT)).ok_or(Flaw::Damaged)?;
+                    size += text.characters;
+                    runs = text.runs;
                 }
                 MERGED_RANGES if data.len() < size_of::<u16>() + number::<u16>(data, 0) * RANGE_BYTES => {
                     return Err(Flaw::Damaged);
@@ -194,12 +235,11 @@ impl Globals {
                 _ => {}
             }
             for (column, style) in styled_cells(kind, data) {
-                let Some(&Style { is_struck, unit }) = self.styles.get(style) else { continue };
-                if is_struck || unit.is_some() {
-                    reserve(room, CELL_BYTES)?;
+                let style = self.styles.get(style).cloned().unwrap_or_default();
+                if style.is_struck || style.pattern.is_some() || runs != Runs::default() {
+                    reserve(room, CELL_BYTES + SHOWN_BYTES_MAX as u64)?;
+                    looks.styled.insert((row, column), (style, runs));
                 }
-                appearance.struck_cells.extend(is_struck.then_some((row, column)));
-                appearance.units.extend(unit.map(|unit| ((row, column), unit)));
             }
             reserve(room, (size * GROWTH) as u64)?;
         }
@@ -215,11 +255,11 @@ struct SharedTexts<'a, I> {
 }
 
 impl<'a, I: Iterator<Item = &'a [u8]>> SharedTexts<'a, I> {
-    /// Passes over one text, and returns its number of characters.
-    fn next_length(&mut self) -> Option<usize> {
+    /// Passes over one text. `fonts` tells which fonts are struck through.
+    fn next_text(&mut self, fonts: &[bool]) -> Option<SharedText> {
         let length = self.take::<u16>()?;
         let mut flags = self.take::<u8>()?;
-        let runs = if flags & HAS_RUNS == 0 { 0 } else { self.take::<u16>()? };
+        let run_count = if flags & HAS_RUNS == 0 { 0 } else { self.take::<u16>()? };
         let phonetic_bytes = if flags & HAS_PHONETICS == 0 { 0 } else { self.take::<u32>()? };
         let mut left = length;
         loop {
@@ -234,8 +274,25 @@ impl<'a, I: Iterator<Item = &'a [u8]>> SharedTexts<'a, I> {
             self.data = self.more.next()?;
             flags = self.take::<u8>()?;
         }
-        self.skip(runs * RUN_BYTES + phonetic_bytes)?;
-        Some(length)
+        let runs = self.runs(run_count, length, fonts)?;
+        self.skip(phonetic_bytes)?;
+        Some(SharedText { characters: length, runs })
+    }
+
+    /// Reads the runs of a text: each is its first character and its font.
+    fn runs(&mut self, count: usize, length: usize, fonts: &[bool]) -> Option<Runs> {
+        let mut runs = Runs::default();
+        for run in 0..count {
+            let first = self.take::<u16>()?;
+            let font = self.take::<u16>()?;
+            if run == 0 && first > 0 {
+                runs.add(None);
+            }
+            if first < length {
+                runs.add(Some(is_struck(fonts, font)));
+            }
+        }
+        Some(runs)
     }
 
     fn take<T>(&mut self) -> Option<usize> {

@@ -1,13 +1,17 @@
 //! `hongbao payout export`: stores orders, and then writes all open ones to a signed file.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use admin::clients;
 use admin::error::Result;
 use admin::money::payout::export::{OrderFile, bounds};
+use admin::money::payout::hold::Holds;
 use admin::money::payout::session::{orders, users};
 use admin::text::timezone;
 use clap::Args;
+use finance::list_summary::ListSummary;
 use finance::orders::{OrderTable, Template};
 use finance::payees::Payees;
 use finance::profile::Profile;
@@ -19,6 +23,7 @@ use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::manifest::signature_path;
 use ticket::money::{Fen, Tally};
+use ticket::user::Login;
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 use crate::cli::export::{failure, language_of_headers};
@@ -66,6 +71,8 @@ struct Exported<'a> {
     digest: Option<Digest>,
     /// All orders of the file.
     listed: Tally,
+    /// The file of `--payees`, if there is one.
+    list: Option<&'a ListSummary>,
     #[serde(flatten)]
     outlook: ExportOutlook,
 }
@@ -90,6 +97,7 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
     let profile = Profile::load(profile.as_deref()).map_err(failure)?;
     let payees = payees.map(|path| Payees::load(&path, &profile)).transpose().map_err(failure)?;
     let payable = payees.as_ref().map(|payees| Arc::new(payees.users()));
+    let summary = payees.as_ref().map(|payees| payees.summary.clone());
     let template = Template::new(&profile, payees, short_ids).map_err(failure)?;
     let template = template.in_language(language_of_headers(&out));
     let dry_run = options.dry_run;
@@ -97,6 +105,11 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
     let bounds = bounds(target.connected.cluster.payout.as_ref(), minimum, maximum)?;
     let session = target.session().await?;
     eprintln!("hongbao: reading the purses");
+    let list = match summary.zip(payable.as_deref()) {
+        Some((summary, users)) => Some(with_known(summary, users, &target).await?),
+        None => None,
+    };
+    let list = list.as_ref();
     let contents = Contents { payable, ..bounds.into() };
     let plan = if new {
         session.plan_new_export(contents, &out).await?
@@ -112,7 +125,7 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
         let zone = timezone(&target.build.manifest.timezone);
         let table = BankFile(OrderTable::create(&out, template, zone).map_err(failure)?);
         if plan.has_orders() {
-            target.confirm(describe(&outlook)).await?;
+            target.confirm(describe(&outlook, list)).await?;
         }
         let on_start = || eprintln!("hongbao: storing the orders, and writing {}", out.display());
         let signed = session.export(&plan, table, on_start).await?;
@@ -120,18 +133,20 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
         outlook.repeated = signed.repeated;
         digest = Some(signed.digest);
     }
-    if outlook.repeated.count > 0 {
-        eprintln!(
-            "hongbao: warning: {} may be in an earlier file too, and a bank may not recognise a repeated order id. \
-             Pay them only if no earlier file has reached the bank; --new leaves them out.",
-            orders(outlook.repeated)
-        );
-    }
+    warn_of_repeats(outlook.repeated);
     let manifest = &target.build.manifest;
     let file = out.display().to_string();
     let listed = outlook.listed();
-    let exported =
-        Exported { event: &manifest.event, build: manifest.build, dry_run, file, digest, listed, outlook };
+    let exported = Exported {
+        event: &manifest.event,
+        build: manifest.build,
+        dry_run,
+        file,
+        digest,
+        listed,
+        list,
+        outlook,
+    };
     print(format, &exported, |Exported { file, outlook, .. }| {
         let signature = signature_path(&out);
         let end = if dry_run {
@@ -139,11 +154,34 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
         } else {
             format!("wrote {file}, and its signature to {}", signature.display())
         };
-        format!("{}\n{end}", describe(outlook))
+        format!("{}\n{end}", describe(outlook, list))
     })
 }
 
-fn describe(outlook: &ExportOutlook) -> String {
+fn warn_of_repeats(repeated: Tally) {
+    if repeated.count > 0 {
+        eprintln!(
+            "hongbao: warning: {} may be in an earlier file too, and a bank may not recognise a repeated order id. \
+             Pay them only if no earlier file has reached the bank; --new leaves them out.",
+            orders(repeated)
+        );
+    }
+}
+
+/// Adds to the summary of a list how many of its users the event knows.
+async fn with_known(
+    summary: ListSummary,
+    users: &BTreeSet<Login>,
+    target: &StepTarget,
+) -> Result<ListSummary> {
+    let connected = &target.connected;
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    let users: Vec<Login> = users.iter().copied().collect();
+    let known = Holds { connected, kv: &kv, build: &target.build }.known(&users).await?;
+    Ok(summary.with_known(known.count, known.is_exact))
+}
+
+fn describe(outlook: &ExportOutlook, list: Option<&ListSummary>) -> String {
     let ExportOutlook {
         new,
         repeated,
@@ -173,5 +211,6 @@ fn describe(outlook: &ExportOutlook) -> String {
     lines.extend(left_out(with_payers, WITH_PAYERS));
     lines.extend(left_out(stopped, STOPPED));
     lines.extend(left_out(held, "who are held until `hongbao payout unhold`"));
+    lines.extend(list.map(ListSummary::describe));
     lines.join("\n")
 }
