@@ -38,6 +38,8 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
   "systemd  systemd-analyze, which rates the unit  command -v systemd-analyze" \
   "python3-cryptography  the same  compgen -G /usr/lib/python3/dist-packages/cryptography"
 [ "$tier" != none ] || exit 0
+[ "$tier" != long ] ||
+  deploy/setup/system.sh "libreoffice-calc  the text that workbooks show  compgen -G /usr/lib/libreoffice/program/scalc"
 # The test of upgrades would build its old program itself, but in silence.
 [ "$tier" != long ] || [ "${#names[@]}" -gt 0 ] || deploy/setup/release.sh >/dev/null
 

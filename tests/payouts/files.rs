@@ -156,7 +156,8 @@ fn a_banks_own_template_is_paid_and_its_later_answers_are_booked() {
             "payout export --yes --profile DIR/bank.toml --payees DIR/staff.csv --out {rest}"
         ))
     };
-    export("DIR/1.csv").says(0, &["in 2 orders", "no name or account", "user 3"]);
+    export("DIR/1.csv")
+        .says(0, &["in 2 orders", "no name or account", "user 3", "the event knows 2 of them"]);
     write("staff.csv", "用户,户名,账号\n1,甲,6201\n2,乙,6202\n3,丙,6203");
     export("DIR/2.csv").says(7, &["add --new"]);
     export("DIR/2.csv --new").expect(0);

@@ -130,7 +130,11 @@ fn hold_free_half_and_lapse(held_winners: usize) {
     let (review, won) = Review::after_an_event(held_winners + HONEST_WINNERS);
     let others = (0..HELD_USERS).map(|number| format!("bot-{number}"));
     let held: Vec<String> = won.keys().skip(HONEST_WINNERS).cloned().chain(others).take(HELD_USERS).collect();
-    assert_eq!(review.run_on_list("hold", &held)["users"], HELD_USERS);
+    let report = review.run_on_list("hold", &held);
+    assert_eq!(report["users"], HELD_USERS);
+    assert_eq!(report["list"]["users"], HELD_USERS);
+    let mixed = [held[0].clone(), "mistyped".to_owned()];
+    assert_eq!(review.run_on_list("hold --dry-run", &mixed)["list"]["known_users"], 1);
     review.check_roles(&held[0]);
     assert_eq!(review.pending(&held[0]), json!({ "count": 1, "fen": won[&held[0]] }));
 
