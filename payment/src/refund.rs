@@ -20,11 +20,11 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use kvsvr::api::{Kv, KvError};
 use queue::api::{Queue, QueueError, Stats};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use ticket::control::EVENT_KEY;
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
-use ticket::money::{self, Fen, yuan};
+use ticket::money::{self, Fen, Tally, yuan};
 
 use crate::books::Command;
 use crate::bulk::{self, Walk};
@@ -95,7 +95,7 @@ pub fn outlook<'a>(
         check_drained(kv, queue, manifest.build.tag()).await?;
         let dues = dues(kv, manifest).await?;
         let fen = money::sum(dues.values().map(|due| due.fen)).expect("dues are at most the budgets");
-        let packets = dues.values().map(|due| due.packets).sum();
+        let packets = dues.values().map(|due| due.count).sum();
         assert!(fen <= manifest.amount_fen, "{fen} yuan are left of {} that came in", manifest.amount_fen);
         assert!(packets <= manifest.count, "{packets} packets are left of {} that were made", manifest.count);
         Ok(Outlook { fen, packets, batches: dues.values().filter(|due| !due.fen.is_zero()).count() as u64 })
@@ -123,19 +123,13 @@ pub async fn check_drained(kv: &dyn Kv, queue: &dyn Queue, tag: BuildTag) -> Res
     ))
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
-    pub fen: Fen,
-    pub packets: u64,
-}
-
 /// Returns what `spent`, the credits of a batch, leaves of its budget.
-fn remainder(batch: &BatchEntry, spent: Part) -> Result<Part, RefundError> {
-    let left = (batch.amount_fen.checked_sub(spent.fen), batch.count.checked_sub(spent.packets));
+fn remainder(batch: &BatchEntry, spent: Tally) -> Result<Tally, RefundError> {
+    let left = (batch.amount_fen.checked_sub(spent.fen), batch.count.checked_sub(spent.count));
     if let (Some(fen), Some(packets)) = left {
-        return Ok(Part { fen, packets });
+        return Ok(Tally { count: packets, fen });
     }
-    let Part { fen, packets } = spent;
+    let Tally { count: packets, fen } = spent;
     let BatchEntry { batch, count, amount_fen, .. } = batch;
     guard(format!(
         "batch {batch} has credited {packets} packets worth {fen} yuan, \
@@ -144,7 +138,7 @@ fn remainder(batch: &BatchEntry, spent: Part) -> Result<Part, RefundError> {
 }
 
 /// Returns the refund that is due for each batch, checked against the accounts.
-async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part>, RefundError> {
+async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Tally>, RefundError> {
     let (credited, pending) = credited(kv, manifest).await?;
     if 0 < pending {
         return guard(format!(
@@ -176,8 +170,8 @@ async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part
     Ok(dues)
 }
 
-async fn credited(kv: &dyn Kv, manifest: &Manifest) -> Result<(BTreeMap<BatchId, Part>, u64), RefundError> {
-    let mut credited: BTreeMap<BatchId, Part> = BTreeMap::new();
+async fn credited(kv: &dyn Kv, manifest: &Manifest) -> Result<(BTreeMap<BatchId, Tally>, u64), RefundError> {
+    let mut credited: BTreeMap<BatchId, Tally> = BTreeMap::new();
     let mut pending = 0u64;
     let mut walk = Walk::new(kv, keyspace::of_build(keyspace::ROW, manifest.build.tag()));
     while let Some(pairs) = walk.next().await? {
@@ -200,7 +194,7 @@ async fn credited(kv: &dyn Kv, manifest: &Manifest) -> Result<(BTreeMap<BatchId,
                             "the credits of batch {batch} are too large to add up; {RECONCILE}"
                         ));
                     };
-                    *sum = Part { fen, packets: sum.packets + 1 };
+                    *sum = Tally { fen, count: sum.count + 1 };
                 }
             }
         }

@@ -19,11 +19,12 @@ use queue::api::{Queue, QueueError, Stats};
 use serde::Serialize;
 use ticket::id::{BatchId, BuildId};
 use ticket::manifest::Manifest;
+use ticket::money::{PacketTally, Tally};
 
 use crate::events::Backlog;
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind, Ledger};
-use crate::refund::{self, Part};
+use crate::refund;
 use crate::row::{Row, RowState};
 
 /// Rows of one page. Tests have small builds and many pages.
@@ -49,11 +50,15 @@ pub enum WinnersError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Sums {
     /// Credited and pending together.
-    pub total: Part,
-    pub credited: Part,
-    pub pending: Part,
+    #[serde(with = "PacketTally")]
+    pub total: Tally,
+    #[serde(with = "PacketTally")]
+    pub credited: Tally,
+    #[serde(with = "PacketTally")]
+    pub pending: Tally,
     /// Rejected rows, which no page lists.
-    pub rejected: Part,
+    #[serde(with = "PacketTally")]
+    pub rejected: Tally,
 }
 
 impl Sums {
@@ -67,11 +72,11 @@ impl Sums {
     }
 }
 
-fn count(part: &mut Part, row: &Row) -> Result<(), WinnersError> {
+fn count(part: &mut Tally, row: &Row) -> Result<(), WinnersError> {
     let overflow =
         || WinnersError::Unreadable(format!("the amount of packet {} overflows the sum", row.packet));
     part.fen = part.fen.checked_add(row.amount).ok_or_else(overflow)?;
-    part.packets += 1;
+    part.count += 1;
     Ok(())
 }
 
@@ -182,7 +187,7 @@ impl<'a> Winners<'a> {
         let tag = self.manifest.build.tag();
         let before = |kind| self.accounts_before.balance(Account { tag, batch, kind });
         let after = |kind| accounts_after.balance(Account { tag, batch, kind });
-        let check = |state: RowState, rows: Part, kind| {
+        let check = |state: RowState, rows: Tally, kind| {
             let rows_fen = rows.fen.get();
             if i64::try_from(rows_fen).is_ok_and(|fen| (before(kind)..=after(kind)).contains(&fen)) {
                 return Ok(());

@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use payment::amended::SlotChange;
-use payment::refund::{self, Part, Payouts, Shares, SponsorShares};
+use payment::refund::{self, Payouts, Shares, SponsorShares};
 use serde::Serialize;
 use ticket::amendment::{Packets, TermChange};
 use ticket::control::EventRecord;
 use ticket::id::BatchId;
 use ticket::manifest::Manifest;
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, PacketTally, Tally};
 use ticket::view_counts::ViewCounts;
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
@@ -42,7 +42,8 @@ pub struct Statement {
     #[serde(flatten)]
     pub money: SponsorShares,
     /// Credited and pending packets.
-    pub opened: Part,
+    #[serde(with = "PacketTally")]
+    pub opened: Tally,
     exposures: Vec<PageViews>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     amendments: Vec<OwnChange>,
@@ -142,13 +143,13 @@ async fn read(
     // Read second, so that it includes all that is credited.
     let sponsor_of: BTreeMap<BatchId, u32> =
         manifest.batches.iter().map(|it| (it.batch, it.sponsor_id)).collect();
-    let mut opened: BTreeMap<Option<u32>, Part> = BTreeMap::new();
+    let mut opened: BTreeMap<Option<u32>, Tally> = BTreeMap::new();
     while let Some(rows) = winners.next_page().await? {
         for row in rows {
             let part = opened.entry(sponsor_of.get(&row.packet.batch).copied()).or_default();
             part.fen =
                 part.fen.checked_add(row.amount).ok_or_else(|| damaged("the books' amounts overflow"))?;
-            part.packets += 1;
+            part.count += 1;
         }
     }
     winners.finish().await?;
@@ -233,10 +234,10 @@ fn is_settled(shares: &Shares, has_backend: bool) -> bool {
 }
 
 /// Subtracts figures that were read at different moments.
-fn rest(whole: Part, parts: &[Part]) -> Part {
-    let less = |rest: Part, part: &Part| Part {
+fn rest(whole: Tally, parts: &[Tally]) -> Tally {
+    let less = |rest: Tally, part: &Tally| Tally {
         fen: rest.fen.checked_sub(part.fen).unwrap_or_default(),
-        packets: rest.packets.saturating_sub(part.packets),
+        count: rest.count.saturating_sub(part.count),
     };
     parts.iter().fold(whole, less)
 }

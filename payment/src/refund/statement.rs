@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use kvsvr::api::Kv;
 use serde::{Deserialize, Serialize};
 use ticket::manifest::{BatchEntry, Manifest};
-use ticket::money::yuan;
+use ticket::money::{PacketTally, Tally, yuan};
 
 use super::payouts::{self, Payouts};
-use super::{Part, RECONCILE, RefundError, credited, guard, remainder, sound_accounts};
+use super::{RECONCILE, RefundError, credited, guard, remainder, sound_accounts};
 use crate::amended::AmendmentSummary;
 use crate::ledger::{Account, AccountKind};
 use crate::payout::store::StoreError;
@@ -22,10 +22,14 @@ const COMPARE: &str = "run `hongbao reconcile run --statement FILE` for details"
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shares {
-    pub funded: Part,
-    pub credited: Part,
-    pub refunded: Part,
-    pub left: Part,
+    #[serde(with = "PacketTally")]
+    pub funded: Tally,
+    #[serde(with = "PacketTally")]
+    pub credited: Tally,
+    #[serde(with = "PacketTally")]
+    pub refunded: Tally,
+    #[serde(with = "PacketTally")]
+    pub left: Tally,
     /// `None` while nothing of the build is released for payment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payouts: Option<Payouts>,
@@ -48,13 +52,6 @@ pub struct Statement {
     pub total: Shares,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub amendments: Vec<AmendmentSummary>,
-}
-
-impl Part {
-    fn plus(self, other: Part) -> Part {
-        let fen = self.fen.checked_add(other.fen).expect("parts of a budget, whose sum was checked");
-        Part { fen, packets: self.packets + other.packets }
-    }
 }
 
 impl Shares {
@@ -109,7 +106,7 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
     let sponsors: Vec<SponsorShares> = sponsors.into_values().collect();
     let total = sponsors.iter().fold(Shares::default(), |sum, line| sum.plus(line.shares));
     assert!(total.add_up(), "the sponsors' money does not add up: {total:?}");
-    let budget = Part { fen: manifest.amount_fen, packets: manifest.count };
+    let budget = Tally { fen: manifest.amount_fen, count: manifest.count };
     assert!(total.funded == budget, "sponsors funded {:?} of a budget of {budget:?}", total.funded);
     Ok(Statement {
         event: manifest.event.clone(),
@@ -126,7 +123,7 @@ fn unreadable_purse(error: StoreError) -> RefundError {
     }
 }
 
-fn divide_credits(batch: &BatchEntry, credited: Part, sums: Sums) -> Result<Payouts, RefundError> {
+fn divide_credits(batch: &BatchEntry, credited: Tally, sums: Sums) -> Result<Payouts, RefundError> {
     Payouts::of(credited.fen, sums).ok_or_else(|| {
         let released = format!("batch {} has released {} yuan", batch.batch, yuan(sums.released.get()));
         RefundError::Guard(format!(
@@ -137,12 +134,12 @@ fn divide_credits(batch: &BatchEntry, credited: Part, sums: Sums) -> Result<Payo
 }
 
 /// Splits the money of one batch, of which `refund` fen went back.
-fn shares(batch: &BatchEntry, credited: Part, refund: Option<i64>) -> Result<Shares, RefundError> {
-    let funded = Part { fen: batch.amount_fen, packets: batch.count };
+fn shares(batch: &BatchEntry, credited: Tally, refund: Option<i64>) -> Result<Shares, RefundError> {
+    let funded = Tally { fen: batch.amount_fen, count: batch.count };
     let rest = remainder(batch, credited)?;
     let (refunded, left) = match refund {
-        None => (Part::default(), rest),
-        Some(fen) if u64::try_from(fen) == Ok(rest.fen.get()) => (rest, Part::default()),
+        None => (Tally::default(), rest),
+        Some(fen) if u64::try_from(fen) == Ok(rest.fen.get()) => (rest, Tally::default()),
         Some(fen) => {
             let batch = batch.batch;
             let left = yuan(rest.fen.get());

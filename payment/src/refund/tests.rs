@@ -78,14 +78,14 @@ async fn what_each_sponsor_funded_is_credited_refunded_or_left() {
     let scene = credited_scene().await;
     let read = async || statement(&scene.kv, &scene.test.manifest).await.expect("a statement");
     let before = read().await;
-    assert_eq!((before.total.left.fen.get(), before.total.refunded), (left(&scene), Part::default()));
+    assert_eq!((before.total.left.fen.get(), before.total.refunded), (left(&scene), Tally::default()));
     scene.refund_all().await;
     let after = read().await;
-    assert_eq!((after.total.refunded, after.total.left), (before.total.left, Part::default()));
-    assert_eq!(after.total.credited.packets, OPENS.len() as u64);
+    assert_eq!((after.total.refunded, after.total.left), (before.total.left, Tally::default()));
+    assert_eq!(after.total.credited.count, OPENS.len() as u64);
     let names: Vec<&str> = after.sponsors.iter().map(|line| line.sponsor.as_str()).collect();
     assert_eq!(names, ["sponsor 1", "sponsor 2"]);
-    assert!(after.sponsors.iter().all(|line| line.shares.left == Part::default()), "{after:?}");
+    assert!(after.sponsors.iter().all(|line| line.shares.left == Tally::default()), "{after:?}");
 
     let tag = scene.test.build.tag();
     let batch = scene.test.manifest.batches[0].batch;

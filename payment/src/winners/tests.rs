@@ -2,7 +2,7 @@
 
 use ticket::id::{PacketId, UserId};
 use ticket::keys::KeyList;
-use ticket::money::Fen;
+use ticket::money::{Fen, Tally};
 use ticket::opening::Opening;
 
 use super::*;
@@ -45,8 +45,8 @@ async fn the_winners_are_the_acknowledged_opens_and_add_up_to_reconciles_totals(
     assert_eq!(found.len(), OPENS.len());
     assert_eq!(found, winners_of(&opened));
     let totals = scene.clean_report("at rest").await.totals;
-    assert_eq!(summary.sums.credited, Part { fen: Fen::new(totals.credited_fen), packets: 3 });
-    assert_eq!(summary.sums.pending, Part { fen: Fen::new(totals.pending_fen), packets: 6 });
+    assert_eq!(summary.sums.credited, Tally { fen: Fen::new(totals.credited_fen), count: 3 });
+    assert_eq!(summary.sums.pending, Tally { fen: Fen::new(totals.pending_fen), count: 6 });
     assert_eq!(summary.sums.total.fen.get(), totals.credited_fen + totals.pending_fen);
     assert!(summary.equals_books);
     assert!(summary.complete);
@@ -63,8 +63,8 @@ async fn a_rejected_packet_is_counted_and_on_no_page() {
     assert!(!unlisted.is_empty());
     let (found, summary) = read(&scene).await.expect("the books are sound");
     assert_eq!(found, winners_of(&paid));
-    assert_eq!(summary.sums.total.packets, paid.len() as u64);
-    assert_eq!(summary.sums.rejected.packets, unlisted.len() as u64);
+    assert_eq!(summary.sums.total.count, paid.len() as u64);
+    assert_eq!(summary.sums.rejected.count, unlisted.len() as u64);
 }
 
 #[tokio::test(start_paused = true)]

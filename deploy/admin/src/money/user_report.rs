@@ -11,7 +11,6 @@ pub mod limits;
 pub mod payout;
 pub mod words;
 
-use payment::refund::Part;
 use payment::row::RowState;
 use payment::trace::TracedOpen;
 use payment::trace::progress::Progress;
@@ -20,7 +19,7 @@ use serde_json::{Value, json};
 use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
 use ticket::manifest::Roster;
-use ticket::money;
+use ticket::money::{self, Tally};
 use ticket::user::User;
 use world::UnixMs;
 
@@ -91,7 +90,8 @@ impl<'a> History<'a> {
             "problems": self.problems(),
         });
         for state in STATES {
-            report[state] = json!(sum(opens, state)?);
+            let Tally { count, fen } = sum(opens, state)?;
+            report[state] = json!({ "fen": fen, "packets": count });
         }
         Ok(report)
     }
@@ -177,10 +177,10 @@ fn open_until(record: &EventRecord, slot: SlotNo) -> Option<UnixMs> {
     (record.state != EventState::Ended).then_some(deadline)
 }
 
-fn sum(opens: &[TracedOpen], state: &str) -> Result<Part> {
+fn sum(opens: &[TracedOpen], state: &str) -> Result<Tally> {
     let amounts = || opens.iter().filter(|open| open.row.state.name() == state).map(|open| open.row.amount);
     let too_much =
         format!("the {state} packets add up to an impossible amount: ask a treasurer to reconcile the event");
     let fen = money::sum(amounts()).context(ErrorKind::Unverified, too_much)?;
-    Ok(Part { fen, packets: amounts().count() as u64 })
+    Ok(Tally { fen, count: amounts().count() as u64 })
 }

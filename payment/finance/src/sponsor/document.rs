@@ -5,10 +5,9 @@
 use std::path::Path;
 
 use askama::Template;
-use payment::refund::Part;
 use sheet::error::WriteError;
 use sheet::table::{Cell, Column, FileKind, Layout};
-use ticket::money::{Fen, yuan};
+use ticket::money::{Fen, Tally, yuan};
 use world::disk::{Disk, RealDisk};
 use world::text::{Language, grouped};
 
@@ -42,8 +41,8 @@ impl Line {
         Line { english, chinese, detail, ..Line::default() }
     }
 
-    pub fn packets(english: &'static str, chinese: &'static str, part: Part) -> Line {
-        Line { english, chinese, amount: Some(part.fen), count: Some(part.packets), ..Line::default() }
+    pub fn packets(english: &'static str, chinese: &'static str, part: Tally) -> Line {
+        Line { english, chinese, amount: Some(part.fen), count: Some(part.count), ..Line::default() }
     }
 
     pub fn part(english: &'static str, chinese: &'static str, amount: Fen) -> Line {

@@ -6,11 +6,10 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::text::event_title;
 use finance::source::Source;
 use finance::winners::{self, Exported};
-use payment::refund::Part;
 use payment::winners::Summary;
 use sheet::table::FileKind;
 use shell::output::{Format, print};
-use ticket::money::yuan;
+use ticket::money::{Tally, yuan};
 use world::text::grouped;
 
 use super::failure;
@@ -62,14 +61,14 @@ fn show(exported: &Exported<'_>, name: &str) -> String {
     let Exported { file, event, build, summary, .. } = exported;
     let event = event_title(event, name);
     let sums = &summary.sums;
-    let part = |part: Part| format!("{} yuan in {} packets", yuan(part.fen.get()), grouped(part.packets));
+    let part = |part: Tally| format!("{} yuan in {} packets", yuan(part.fen.get()), grouped(part.count));
     let mut lines = vec![
         format!("wrote {file}: the winners of event {event}, build {build}"),
         format!("total: {}", part(sums.total)),
         format!("credited: {}", part(sums.credited)),
         format!("pending: {}", part(sums.pending)),
     ];
-    if sums.rejected.packets > 0 {
+    if sums.rejected.count > 0 {
         lines.push(format!("rejected, and not in the file: {}", part(sums.rejected)));
     }
     let verdict = if summary.equals_books {
@@ -82,7 +81,7 @@ fn show(exported: &Exported<'_>, name: &str) -> String {
         lines.push(
             "Do not pay from this list: hongbao pays these winners. See `hongbao payout status`.".to_owned(),
         );
-    } else if sums.pending.packets > 0 {
+    } else if sums.pending.count > 0 {
         lines.push(
             "Do not pay pending packets before `hongbao reconcile run --credit` has credited them."
                 .to_owned(),

@@ -12,11 +12,11 @@ use admin::event::distribute::BuildDir;
 use admin::event::names::event_name;
 use admin::money::support::Support;
 use admin::text::event_title;
-use payment::refund::{Part, Payouts, Shares, Statement};
+use payment::refund::{Payouts, Shares, Statement};
 use serde_json::{Value, json};
 use shell::options::{Target, newest, open_archive};
 use shell::output::table;
-use ticket::money::yuan;
+use ticket::money::{Tally, yuan};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
@@ -138,7 +138,7 @@ impl SponsorStatement {
 
 fn row(sponsor: &str, accounts: Option<String>, shares: &Shares) -> Vec<String> {
     let Shares { funded, credited, refunded, left, .. } = shares;
-    let cells = |part: &Part| [yuan(part.fen.get()), grouped(part.packets)];
+    let cells = |part: &Tally| [yuan(part.fen.get()), grouped(part.count)];
     let parts = [funded, credited, refunded, left].into_iter().flat_map(cells);
     [sponsor.to_owned()].into_iter().chain(accounts).chain(parts).collect()
 }
