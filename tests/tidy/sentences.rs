@@ -33,7 +33,7 @@ const READERS: &[(&str, &str)] = &[
     // Others write these texts, and offer no field.
     ("base/world/src/net/oversized.rs", "tonic"),
     ("deploy/admin/src/config.rs", "serde"),
-    ("payment/plan/src/script.rs", "toml"),
+    ("payment/plan/src/script/syntax.rs", "toml"),
     ("payment/providers/src/wechat/answers.rs", "WeChat Pay"),
     ("sim/src/host/etcd/lease.rs", "etcd-client"),
     // These look for a value that they know, and change only what a person reads.
