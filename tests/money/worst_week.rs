@@ -97,7 +97,14 @@ impl Week {
     }
 
     fn run_slot(&self, slot: &str) {
-        eventually("the slot is moved", || (self.move_slot(slot).code == 0).then_some(()));
+        eventually("the slot is moved", || {
+            let moved = self.move_slot(slot);
+            // The first slot moves to before the approved start. The approval also covers a later time.
+            if moved.err.contains("hongbao approve") {
+                self.people.approve("bob", &moved);
+            }
+            (moved.code == 0).then_some(())
+        });
     }
 
     fn log_in(&self, user: &str) -> String {

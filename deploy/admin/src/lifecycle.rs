@@ -136,12 +136,7 @@ impl Procedure<'_> {
     }
 
     /// Obtains one approval for these steps, unless an earlier run did.
-    async fn obtain_approval(&self, steps: &[AgendaStep]) -> Result<()> {
-        self.obtain_approval_with(steps, &AgendaOptions::default()).await
-    }
-
-    /// Does the same, and tells the approver these options.
-    async fn obtain_approval_with(&self, steps: &[AgendaStep], options: &AgendaOptions) -> Result<()> {
+    async fn obtain_approval(&self, steps: &[AgendaStep], options: &AgendaOptions) -> Result<()> {
         while let Err(refusal) =
             agenda::request(self.connected, self.build, steps, options.clone(), self.reason).await
         {

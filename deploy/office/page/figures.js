@@ -11,8 +11,6 @@ import { badge, callout, moment, money, sayCode } from './parts.js';
 
 /** Figures that call for a second look. Each has a warning among the words. */
 const RISKS = ['repeated', 'finding', 'accepted', 'returned', 'paid_after_all', 'cut_slots', 'unreleased'];
-/** Steps that are a risk in themselves. */
-const RISKY_STEPS = ['start_early', 'shorten_delay'];
 /** Figures that count payments. */
 const PAYMENTS = ['orders', 'repeated', 'paid', 'refused', 'returned', 'paid_after_all', 'stated'];
 /** Figures whose text begins with a code. */
@@ -113,10 +111,11 @@ export function sentenceList(sentences) {
 export function warnings({ steps, reductions = [], warnings: ofPlan = [] }) {
   const figures = steps.flatMap((step) => step.figures);
   const risks = RISKS.filter((risk) => figures.some(({ name, count }) => name === risk && count !== 0));
-  const riskySteps = RISKY_STEPS.filter((risk) => steps.some(({ kind }) => kind === risk));
+  if (steps.some(({ kind }) => kind === 'start_early')) risks.push('start_early');
+  if (figures.some(({ name, span_ms = 0, before }) => name === 'delay' && span_ms < (before?.span_ms ?? 0))) risks.push('shorten_delay');
   return [
     ofPlan.length > 0 && callout('bad', element('b', {}, say('plan_warnings')), sentenceList(ofPlan)),
-    ...[...riskySteps, ...risks].map((risk) => callout('bad', say(`risk.${risk}`))),
+    ...risks.map((risk) => callout('bad', say(`risk.${risk}`))),
     reductions.length > 0 && callout('bad', element('b', {}, say('takes_from_users')), sentenceList(reductions)),
     figures.some(({ source, fen, count }) => source !== 'cluster' && fen !== undefined && count !== undefined) && callout('warn', say('risk.unchecked')),
   ];

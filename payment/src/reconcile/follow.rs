@@ -143,6 +143,11 @@ impl Follower {
         Follower { delay: Delay::new(length), ..self }
     }
 
+    /// Changes that time. A packet that waits is judged by the new one when its old one is over.
+    pub fn set_delay(&mut self, length: Duration) {
+        self.delay.length = length;
+    }
+
     /// Returns true while packets wait for the end of their delay.
     pub fn has_delayed(&self) -> bool {
         !self.delay.is_empty()

@@ -66,7 +66,8 @@ export const loginUrl = () => known.event && known.event.login_url;
  * user's token is only offered: anybody can send such a link, and would get what this user wins.
  */
 export function takeToken() {
-  const form = element('form').textContent;
+  // During an upgrade, the document may come from a node whose page has neither this element nor the offer.
+  const form = element('form') && element('form').textContent;
   const isPosted = location.pathname.endsWith(ENTRANCE);
   const token = new URLSearchParams(form || location.hash.slice(1)).get('token') || '';
   if (!token && !isPosted) return;
@@ -84,7 +85,7 @@ export function takeToken() {
 /** Asks whether to change to the user whose token is offered, if there is one. The question is asked once. */
 export async function askAboutOffer() {
   const { offered } = kept;
-  if (!offered) return;
+  if (!offered || !element('offer')) return;
   keep({ offered: undefined });
   element('main').hidden = true;
   element('unopened').hidden = !client.state.ticket;

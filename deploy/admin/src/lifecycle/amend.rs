@@ -63,7 +63,7 @@ impl<'a> Procedure<'a> {
                 self.frontend.review(&self, &would.report).await?;
                 let shown =
                     AgendaOptions { warnings: self.frontend.input_warnings(), ..AgendaOptions::default() };
-                self.obtain_approval_with(&self.amend_steps(base).await?, &shown).await?;
+                self.obtain_approval(&self.amend_steps(base).await?, &shown).await?;
                 self.step("switching to the amendment");
             }
             let mut outcome = EventOutcome { report, changed: false, warnings: Vec::new() };

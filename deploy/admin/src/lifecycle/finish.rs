@@ -26,7 +26,7 @@ use crate::money::gate::{self, Gap, Objection};
 use crate::money::payout::{self, BuildPayouts, PayoutStep};
 use crate::money::release::{ReleaseOptions, ReleaseOutcome};
 use crate::money::{archive, deletion, restored};
-use crate::security::agenda::{AgendaStep, PayLimits};
+use crate::security::agenda::{AgendaOptions, AgendaStep, PayLimits};
 use crate::security::journal::{End, Outcome};
 use crate::text::title_of;
 
@@ -192,7 +192,8 @@ impl<'a> Procedure<'a> {
         let mut steps = Vec::from_iter(plan.closes.then_some(AgendaStep::Close { grace_ms }));
         steps.push(self.pay_limits().map_or(AgendaStep::Credit, AgendaStep::Release));
         steps.push(AgendaStep::Refund);
-        self.obtain_approval(&steps).await?;
+        let shorter_delay_ms = self.money.shorter_delay_ms(self.connected, plan.delay).await?;
+        self.obtain_approval(&steps, &AgendaOptions { shorter_delay_ms, ..AgendaOptions::default() }).await?;
 
         // The event may have changed while the second treasurer thought about it.
         let FinishPlan { event, closes, .. } = self.plan_finish(options).await?;

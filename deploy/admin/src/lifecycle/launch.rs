@@ -104,8 +104,9 @@ impl<'a> Procedure<'a> {
                 delay_ms: in_ms(options.delay),
                 slots,
                 warnings: self.frontend.input_warnings(),
+                shorter_delay_ms: None,
             };
-            self.obtain_approval_with(&steps, &shown).await?;
+            self.obtain_approval(&steps, &shown).await?;
             self.check_in_place()?;
             if let Some(pages) = &options.pages {
                 pages.roll_out_at_once(self.connected).await?;
@@ -137,7 +138,7 @@ impl<'a> Procedure<'a> {
         }
         if let Some(follow) = self.follow_step(options) {
             let shown = AgendaOptions { delay_ms: in_ms(options.delay), ..AgendaOptions::default() };
-            self.obtain_approval_with(&[follow], &shown).await?;
+            self.obtain_approval(&[follow], &shown).await?;
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
     }

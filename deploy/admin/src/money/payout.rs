@@ -123,6 +123,15 @@ pub struct PayoutRequest {
     /// Revision that the mandate must have; 0 if there must be none. Without it, any matches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
+    /// The time for reviews that the approval of a release sets, in place of a longer one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shorter_delay_ms: Option<u64>,
+}
+
+impl PayoutRequest {
+    pub fn new(build: BuildId, step: PayoutStep, reason: &str) -> PayoutRequest {
+        PayoutRequest { build, step, reason: reason.to_owned(), revision: None, shorter_delay_ms: None }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -240,7 +249,10 @@ pub async fn request(
     step: PayoutStep,
     reason: &str,
 ) -> Result<Mandate> {
-    let request = PayoutRequest { build, step, reason: reason.to_owned(), revision: None };
+    send(connected, PayoutRequest::new(build, step, reason)).await
+}
+
+pub(crate) async fn send(connected: &Connected, request: PayoutRequest) -> Result<Mandate> {
     let answer = connected.call_any(|_| false, Method::POST, "/v1/payouts", json_body(&request)?).await;
     explained(connected, answer).await
 }

@@ -46,7 +46,7 @@ use self::terms::{Outset, RequestedTerms};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
-use crate::money::payout::{self, PayoutStep};
+use crate::money::payout::{self, PayoutRequest, PayoutStep};
 use crate::money::users::UserIds;
 use crate::money::{Money, gate};
 use crate::security::accepted::Accepted;
@@ -106,6 +106,8 @@ struct Request {
     ceiling: Fen,
     until: Option<UnixMs>,
     accept: Accepted,
+    /// The delay that is to replace a longer one which the nodes enforce.
+    shorter_delay_ms: Option<u64>,
 }
 
 /// A treasurer's machine, which has the build directory and its keys.
@@ -218,7 +220,9 @@ impl Treasury {
                 return Ok(ReleaseOutcome::default());
             }
             self.money.check_reviewed(connected, options.delay).await?;
-            self.money.shorten_delay_if_enforced(connected, options.delay, &options.reason).await?;
+            let delay = self.money.delay(options.delay).await?;
+            let enforced = self.money.enforced_delay(connected).await?;
+            let is_early = delay < enforced && self.money.review_end(connected, enforced).await?.is_some();
             // Forged rows may name any amount.
             let opened = Fen::new(totals.credited_fen.saturating_add(totals.pending_fen));
             let ceiling = opened.min(self.build.manifest.amount_fen);
@@ -227,7 +231,9 @@ impl Treasury {
             if report.mismatches.contains_key(&FindingKind::OverLimit) {
                 releaser = releaser.ignoring_limits();
             }
-            let request = Request { terms, ceiling, until: None, accept: gate::findings_to_approve(report) };
+            let accept = gate::findings_to_approve(report);
+            let shorter_delay_ms = is_early.then(|| delay::in_ms(delay));
+            let request = Request { terms, ceiling, until: None, accept, shorter_delay_ms };
             self.obtain_grant(connected, request, &options.reason).await?;
             let outcome = self.credit_and_release(report, &options.accept, &releaser, has_credits).await;
             let changes = outcome.iter().flat_map(|it| changes(it.credited, it.released)).collect();
@@ -271,9 +277,10 @@ impl Treasury {
             let follower = follower.context(ErrorKind::Unverified, "reading the build")?.with_delay(delay);
             let collector = Collector::open(connected, self.kv(), &self.build)?;
             let accept = gate::findings_to_follow(&accept, ceiling);
-            let request = Request { terms, ceiling, until: Some(until), accept };
+            let shorter_delay_ms = self.money.shorter_delay_ms(connected, delay).await?;
+            let request = Request { terms, ceiling, until: Some(until), accept, shorter_delay_ms };
             // First, so that the second treasurer sees it. After a restore, only the build directory may have it.
-            if options.delay.is_some() || connected.cluster.treasurers > 1 {
+            if shorter_delay_ms.is_none() && (options.delay.is_some() || connected.cluster.treasurers > 1) {
                 self.money.remember_delay(connected, delay, &options.reason).await?;
             }
             self.obtain_grant(connected, request, &options.reason).await?;
@@ -281,6 +288,7 @@ impl Treasury {
             let mut follow_loop =
                 FollowLoop::new(follower, &collector, &self.build, &*sources.clock, &limits);
             follow_loop.is_renewed = options.is_renewed;
+            follow_loop.delay_from = (connected.cluster.treasurers > 1).then(|| self.kv());
             let ending = tokio::select! {
                 biased;
                 error = collector.run() => Err(error),
@@ -366,17 +374,31 @@ impl Treasury {
 
     /// Asks for a grant, and pins the terms under which it was asked for.
     async fn obtain_grant(&self, connected: &Connected, request: Request, reason: &str) -> Result<()> {
-        let Request { terms, ceiling, until, accept } = request;
+        let Request { terms, ceiling, until, accept, shorter_delay_ms } = request;
         let asked = terms.sign(&self.key()?);
-        let ask = |accept| {
+        let build = self.build.manifest.build;
+        let ask = |accept, shorter_delay_ms| {
             let step =
                 PayoutStep::Release { terms: Box::new(asked.clone()), ceiling, until_ms: until, accept };
-            payout::request(connected, self.build.manifest.build, step, reason)
+            payout::send(
+                connected,
+                PayoutRequest { shorter_delay_ms, ..PayoutRequest::new(build, step, reason) },
+            )
         };
-        let mandate = accept.send(ask).await;
+        let mandate = match ask(accept.clone(), shorter_delay_ms).await {
+            Err(error) if error.is_unreadable_for_older_node() => ask(accept.into_lines(), None).await,
+            answer => answer,
+        };
         let mandate = mandate.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
         self.terms.pin(asked)?;
-        self.terms.in_force(Some(mandate.signed)).map(drop)
+        self.terms.in_force(Some(mandate.signed))?;
+        // The approval has set the delay, unless the grant was there before. Then this asks for one.
+        match shorter_delay_ms {
+            Some(delay_ms) => {
+                self.money.remember_delay(connected, Duration::from_millis(delay_ms), reason).await
+            }
+            None => Ok(()),
+        }
     }
 
     /// Records the outcome in the journal. A failure is only a warning, because the books are already written.

@@ -55,12 +55,15 @@ impl Accepted {
         findings.chain(self.explained.map(older::explained_line)).collect()
     }
 
+    /// Returns the same in the form that version 0.3.0 reads.
+    pub(crate) fn into_lines(self) -> Accepted {
+        Accepted { form: Form::Lines, ..self }
+    }
+
     /// Sends a request with this. If an older node cannot read the fields, sends it again with lines.
     pub async fn send<T, F: Future<Output = Result<T>>>(self, request: impl Fn(Accepted) -> F) -> Result<T> {
         match request(self.clone()).await {
-            Err(error) if error.is_unreadable_for_older_node() => {
-                request(Accepted { form: Form::Lines, ..self }).await
-            }
+            Err(error) if error.is_unreadable_for_older_node() => request(self.into_lines()).await,
             answer => answer,
         }
     }

@@ -86,6 +86,9 @@ pub struct AgendaRequest {
     /// The least time between a packet's open and its release. With 0, the build's delay stays as it is.
     #[serde(default)]
     pub delay_ms: u64,
+    /// The delay that a finish sets in place of a longer one. It can be 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shorter_delay_ms: Option<u64>,
     /// The times at which the slots are to run, unless they are the plan's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slots: Option<Vec<SlotWindow>>,
@@ -108,6 +111,7 @@ impl AgendaRequest {
             name: dir.name(),
             reason: String::new(),
             delay_ms: 0,
+            shorter_delay_ms: None,
             slots: None,
             warnings: Vec::new(),
             dry_run: false,
@@ -118,19 +122,27 @@ impl AgendaRequest {
         Edition { build: self.build, amendment: self.amendment }
     }
 
-    /// Returns the delay that the request sets for its follower, if any.
-    pub fn follower_delay_ms(&self) -> Option<u64> {
-        let follows = self.steps.iter().any(|step| matches!(step, AgendaStep::Follow(_)));
-        (follows && self.delay_ms > 0).then_some(self.delay_ms)
+    /// Returns the delay that the request sets. Only a step that pays shows one to the approver.
+    pub fn new_delay_ms(&self) -> Option<u64> {
+        self.steps.iter().find_map(|step| match step {
+            AgendaStep::Follow(_) if self.delay_ms > 0 => Some(self.delay_ms),
+            AgendaStep::Follow(_) | AgendaStep::Release(_) => self.shorter_delay_ms,
+            _ => None,
+        })
     }
 
     /// Returns true if the steps may go ahead.
     async fn send(&self, connected: &Connected) -> Result<bool> {
         let hint = "repeat the command, which is safe";
         match connected.command(|_| false, "/v1/agendas", (self, self.dry_run), hint).await {
-            // Version 0.3.0 knows neither field.
+            // Version 0.3.0 knows none of these fields.
             Err(error) if error.is_unreadable_for_older_node() => {
-                let older = AgendaRequest { slots: None, warnings: Vec::new(), ..self.clone() };
+                let older = AgendaRequest {
+                    shorter_delay_ms: None,
+                    slots: None,
+                    warnings: Vec::new(),
+                    ..self.clone()
+                };
                 connected.command(|_| false, "/v1/agendas", (&older, self.dry_run), hint).await
             }
             answer => answer,
@@ -142,6 +154,7 @@ impl AgendaRequest {
 #[derive(Clone, Debug, Default)]
 pub struct AgendaOptions {
     pub delay_ms: u64,
+    pub shorter_delay_ms: Option<u64>,
     pub slots: Option<Vec<SlotWindow>>,
     pub warnings: Vec<Worded>,
 }
@@ -176,10 +189,11 @@ pub async fn request(
     options: AgendaOptions,
     reason: &str,
 ) -> Result<()> {
-    let AgendaOptions { delay_ms, slots, warnings } = options;
+    let AgendaOptions { delay_ms, shorter_delay_ms, slots, warnings } = options;
     let request = AgendaRequest {
         reason: reason.to_owned(),
         delay_ms,
+        shorter_delay_ms,
         slots,
         warnings,
         ..AgendaRequest::new(build, steps)

@@ -23,7 +23,11 @@ pub(crate) async fn take_step(kv: &dyn Kv, id: &str, deed: &Deed, now: UnixMs) -
     };
     let requests = all(kv).await?;
     let earlier = newest(&requests, &whole.asked_by, &deed.sentence, now);
+    // A repeated switch finds this approval before the agenda, so it has to keep to the same figures.
+    let is_switch =
+        whole.agenda.as_ref().is_some_and(|agenda| agenda.switch.as_ref() == Some(&deed.sentence));
     let step = Approval {
+        details: whole.details.filter(|_| is_switch),
         state: ApprovalState::InUse,
         approved_by: whole.approved_by,
         round: earlier.map_or(0, |(_, earlier)| earlier.record.round.saturating_add(1)),

@@ -115,6 +115,7 @@ impl Judge<'_> {
     /// Starts using the deed's own approval, or else an agenda that covers it. `Refused`, with the id to approve,
     /// if there is neither.
     pub(super) async fn permit(&self, proposal: &Proposal, deed: &Deed, reason: &str) -> Result<Permit> {
+        proposal.new_delay_ms().map_or(Ok(()), delay::check)?;
         let mut agenda = None;
         if let Proposal::Agenda(request) = proposal {
             let drafted = Box::pin(self.agenda(request)).await?;
@@ -127,12 +128,12 @@ impl Judge<'_> {
             Next::Wait | Next::AskAgain => Box::pin(self.use_agenda(proposal, deed, &details)).await?,
             Next::Begin | Next::Continue => None,
         };
-        // Before the agenda is in use, because from then on nobody has to send this request again.
-        if let Proposal::Agenda(request) = proposal
-            && next == Next::Begin
-            && let Some(delay_ms) = request.follower_delay_ms()
+        // Before the approval is in use, because from then on nobody has to send this request again.
+        if next == Next::Begin
+            && let Some(delay_ms) = proposal.new_delay_ms()
+            && let Some(build) = proposal.build(self.kv).await?
         {
-            delay::impose(self.kv, request.build, delay_ms, self.now).await?;
+            delay::impose(self.kv, build, delay_ms, self.now).await?;
         }
         let start = details.start().filter(|_| agenda.is_none());
         let context =
@@ -197,7 +198,6 @@ impl Judge<'_> {
     /// Returns the steps that a second treasurer has to approve: none if an agenda in use has all that remain.
     pub(super) async fn unapproved(&self, request: &AgendaRequest) -> Result<Vec<AgendaStep>> {
         check_steps(&request.steps)?;
-        delay::check(request.delay_ms)?;
         let event = records::event_of(self.kv, request.build).await?.map(|event| event.record);
         let steps = remaining(&request.steps, request.manifest, event.as_ref());
         let has_all = |Begun { agenda, .. }: &Begun| {

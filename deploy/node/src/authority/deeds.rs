@@ -282,7 +282,10 @@ impl Judge<'_> {
         let sentence = sentence.filter(|_| is_current);
         // A grant that still lasts now may have expired when the endpoint looks, at the same revision.
         request.revision = Some(if sentence.is_some() { version } else { NO_REVISION });
-        let deed = sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version } });
+        let figures = request
+            .shorter_delay_ms
+            .map(|delay_ms| format!("and shorten the time for reviews to {}", span(delay_ms)));
+        let deed = sentence.map(|sentence| Deed { sentence, figures, end: DeedEnd::Write { version } });
         Ok(Verdict { deed, request: Some(json_body(&request)?) })
     }
 

@@ -188,7 +188,7 @@ impl Judge<'_> {
                 let pending = with_stake(Name::Pending.claimed(), *pending);
                 Kind::Credit.with([vec![pending], payouts::of_accepted(accepted, None)].concat())
             }
-            Proposal::Payout(request) => facts.payout_step(&request.step),
+            Proposal::Payout(request) => facts.payout_step(&request.step, proposal.new_delay_ms()),
             Proposal::Purge(letters) => {
                 Kind::Purge.with([with_stake(Name::Letters.claimed(), letters.stake)])
             }
@@ -258,9 +258,11 @@ impl Facts {
             AgendaStep::Amend => self.amend(Kind::Amend, &request.reason),
             AgendaStep::Close { grace_ms } => self.close(*grace_ms),
             AgendaStep::Follow(limits) => {
-                Kind::Follow.with(self.limits(limits, agenda, request.follower_delay_ms()))
+                Kind::Follow.with(self.limits(limits, agenda, request.new_delay_ms()))
             }
-            AgendaStep::Release(limits) => Kind::Release.with(self.limits(limits, agenda, None)),
+            AgendaStep::Release(limits) => {
+                Kind::Release.with(self.limits(limits, agenda, request.new_delay_ms()))
+            }
             AgendaStep::Credit => {
                 let explained = self.plan.as_ref().map(|plan| explained_max(plan.budget.fen));
                 Kind::Credit.with(explained.map(|sum| Name::Explained.checked().fen(sum)))

@@ -92,6 +92,17 @@ impl Proposal {
         })
     }
 
+    /// Returns the time for reviews that its approval sets, if any.
+    pub fn new_delay_ms(&self) -> Option<u64> {
+        match self {
+            Proposal::Agenda(request) => request.new_delay_ms(),
+            Proposal::Payout(request @ PayoutRequest { step: PayoutStep::Release { .. }, .. }) => {
+                request.shorter_delay_ms
+            }
+            _ => None,
+        }
+    }
+
     /// Adds why an operator is `denied` a command that operators can usually give.
     pub fn explain(&self, denied: OpError) -> OpError {
         let Proposal::StartEarly(early) = self else { return denied };

@@ -40,7 +40,7 @@ pub fn release(terms: SignedTerms, ceiling_fen: u64) -> PayoutStep {
 }
 
 pub fn request(step: PayoutStep) -> PayoutRequest {
-    PayoutRequest { build: BUILD, step, reason: "a test".to_owned(), revision: None }
+    PayoutRequest::new(BUILD, step, "a test")
 }
 
 struct Gala(Backend);

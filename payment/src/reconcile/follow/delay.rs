@@ -14,7 +14,7 @@ use crate::row::{Row, RowState};
 /// The packets that are to be judged again when their delay is over.
 #[derive(Default)]
 pub(super) struct Delay {
-    length: Duration,
+    pub length: Duration,
     waiting: BTreeSet<(UnixMs, PacketId)>,
 }
 

@@ -194,23 +194,22 @@ impl Money {
         write_file(&self.build, DelayRecord { format: FORMAT, set_ms, delay_ms })
     }
 
-    /// Shortens the cluster's delay to that of a single release, if the nodes would refuse the release otherwise.
-    pub(crate) async fn shorten_delay_if_enforced(
+    /// Returns a delay in milliseconds if it is shorter than the one that the nodes enforce.
+    pub(crate) async fn shorter_delay_ms(
         &self,
         connected: &Connected,
-        requested: Option<Duration>,
-        reason: &str,
-    ) -> Result<()> {
+        delay: Duration,
+    ) -> Result<Option<u64>> {
+        let enforced = self.enforced_delay(connected).await?;
+        Ok((delay < enforced).then(|| in_ms(delay)))
+    }
+
+    /// Returns the delay that the nodes enforce. With one treasurer there is none.
+    pub(crate) async fn enforced_delay(&self, connected: &Connected) -> Result<Duration> {
         if connected.cluster.treasurers == 1 {
-            return Ok(());
+            return Ok(Duration::ZERO);
         }
-        let delay = self.delay(requested).await?;
-        let enforced =
-            Duration::from_millis(in_cluster(&*self.sources.kv, self.manifest().build).await?.record);
-        if delay < enforced && self.review_end(connected, enforced).await?.is_some() {
-            self.remember_delay(connected, delay, reason).await?;
-        }
-        Ok(())
+        Ok(Duration::from_millis(in_cluster(&*self.sources.kv, self.manifest().build).await?.record))
     }
 
     /// Returns the time at which every packet will have waited for `delay`; `None` if they all have.

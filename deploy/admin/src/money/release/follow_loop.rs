@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kvsvr::api::KvError;
+use kvsvr::api::{Kv, KvError};
 use payment::reconcile::follow::{FollowError, Follower, Pace, Progress};
 use queue::api::QueueError;
 use ticket::control::EventRecord;
@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use world::Clock;
 
 use super::collector::Collector;
+use super::delay;
 use super::ending::{ApprovedLimits, Ending};
 use super::terms::TermsFile;
 use crate::error::{Context, ErrorKind, OpError, Result};
@@ -21,6 +22,7 @@ use crate::text::local_time;
 
 const ROUND_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+const READ_DELAY_EVERY: Duration = Duration::from_secs(5);
 const ASK_IF_OVER_EVERY: Duration = Duration::from_secs(1);
 /// Time for which the event must stay over. The last opens and journal entries arrive within it.
 const OVER_FOR: Duration = Duration::from_secs(2);
@@ -47,6 +49,9 @@ pub(super) struct FollowLoop<'a> {
     limits: &'a ApprovedLimits,
     /// True if the caller replaces this follower once it has outgrown its limits.
     pub is_renewed: bool,
+    /// The cluster, if its nodes enforce a delay. Another treasurer can lengthen that meanwhile.
+    pub delay_from: Option<&'a dyn Kv>,
+    read_delay_at: Instant,
     phase: Phase,
     ask_at: Instant,
     /// Failures since the last whole round, and the refusals among them.
@@ -70,6 +75,8 @@ impl<'a> FollowLoop<'a> {
             clock,
             limits,
             is_renewed: false,
+            delay_from: None,
+            read_delay_at: ask_at,
             phase: Phase::Running,
             ask_at,
             failures: 0,
@@ -84,6 +91,7 @@ impl<'a> FollowLoop<'a> {
     /// Follows until the end, and tells the progress after each round.
     pub async fn run(&mut self, tell: &mut (dyn FnMut(&Progress) + Send)) -> Result<Ending> {
         while self.clock.now() < self.limits.until {
+            self.keep_to_enforced_delay().await;
             self.follower.add_chunks(self.collector.take());
             let round = self.follower.round().await;
             tell(&self.progress());
@@ -96,6 +104,15 @@ impl<'a> FollowLoop<'a> {
             }
         }
         Ok(Ending::Until)
+    }
+
+    async fn keep_to_enforced_delay(&mut self) {
+        let Some(kv) = self.delay_from.filter(|_| self.read_delay_at <= Instant::now()) else { return };
+        // After a failure, the round waits for the cluster, and the nodes refuse what is early.
+        if let Ok(enforced) = delay::in_cluster(kv, self.build.manifest.build).await {
+            self.follower.set_delay(self.limits.delay.max(Duration::from_millis(enforced.record)));
+        }
+        self.read_delay_at = Instant::now() + READ_DELAY_EVERY;
     }
 
     async fn after_round(&mut self, pace: Pace) -> Result<Option<Ending>> {

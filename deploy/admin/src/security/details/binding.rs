@@ -7,7 +7,7 @@
 
 use world::UnixMs;
 
-use super::{Details, Figure, FigureName, StepDetails, StepKind};
+use super::{DETAILS_FORMAT, Details, Figure, FigureName, StepDetails, StepKind};
 
 /// The way in which an approval binds a figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub enum Binding {
     Same,
     /// Each use may name a later time.
     NotEarlier,
-    /// The nodes enforce it by a record of its own.
-    Record,
+    /// Each use may name a longer time.
+    NotShorter,
     /// It describes the time of the request. Users or operators can change it, and the card says so.
     Reading,
 }
@@ -29,7 +29,7 @@ impl FigureName {
         use FigureName as F;
         match self {
             F::Starts => Binding::NotEarlier,
-            F::Delay => Binding::Record,
+            F::Delay => Binding::NotShorter,
             F::AmendmentReason | F::Accepted | F::Logged | F::LastExport | F::Stated => Binding::Same,
             F::Ends | F::Opened | F::Unopened | F::Pending | F::CutSlots | F::LastOpen => Binding::Reading,
             _ => Binding::Identity,
@@ -40,8 +40,15 @@ impl FigureName {
 impl Details {
     /// Returns true if an approval of these figures covers a command that has the figures `asked` at `now`.
     pub fn covers(&self, asked: &Details, now: UnixMs) -> bool {
-        let mut steps = self.steps.iter().zip(&asked.steps);
-        steps.all(|(approved, asked)| approved.covers(asked, now))
+        let steps = || self.steps.iter().zip(&asked.steps);
+        if !steps().all(|(approved, asked)| approved.allows_times(asked, now)) {
+            return false;
+        }
+        // Version 0.3.0 stored no other figure that its sentence does not bind.
+        if self.format < DETAILS_FORMAT {
+            return true;
+        }
+        steps().all(|(approved, asked)| approved.compared().eq(asked.compared()))
             && self.covers_plan(asked)
             && (!self.activates() || self.event_title() == asked.event_title())
     }
@@ -52,7 +59,6 @@ impl Details {
     }
 
     fn covers_plan(&self, asked: &Details) -> bool {
-        // Version 0.3.0 showed no plan.
         let Some(approved) = &self.plan else { return true };
         let Some(plan) = &asked.plan else { return false };
         approved.manifest == plan.manifest
@@ -71,16 +77,32 @@ impl Details {
 }
 
 impl StepDetails {
-    fn covers(&self, asked: &StepDetails, now: UnixMs) -> bool {
-        let is_in_time = match (self.start(), asked.start()) {
-            (Some(approved), Some(asked)) => approved <= asked.max(now),
-            _ => true,
+    fn allows_times(&self, asked: &StepDetails, now: UnixMs) -> bool {
+        let is_early =
+            self.start().zip(asked.start()).is_some_and(|(approved, asked)| asked.max(now) < approved);
+        // A card of version 0.3.0 may have no delay, and still must not serve a request that shortens it.
+        let is_shorter = match self.delay_ms() {
+            Some(approved_ms) => asked.delay_ms() < Some(approved_ms),
+            None => asked.shortens_delay(),
         };
-        is_in_time && self.compared().eq(asked.compared())
+        !is_early && !is_shorter
     }
 
     fn start(&self) -> Option<UnixMs> {
-        self.figures.iter().find(|figure| figure.name.binding() == Binding::NotEarlier)?.at_ms
+        self.bound_as(Binding::NotEarlier)?.at_ms
+    }
+
+    fn delay_ms(&self) -> Option<u64> {
+        self.bound_as(Binding::NotShorter)?.span_ms
+    }
+
+    fn shortens_delay(&self) -> bool {
+        let before = self.bound_as(Binding::NotShorter).and_then(|delay| delay.before.as_ref());
+        before.is_some_and(|before| self.delay_ms() < before.span_ms)
+    }
+
+    fn bound_as(&self, binding: Binding) -> Option<&Figure> {
+        self.figures.iter().find(|figure| figure.name.binding() == binding)
     }
 
     fn compared(&self) -> impl Iterator<Item = &Figure> {

@@ -80,6 +80,7 @@ impl Attempt<'_> {
                     _ => is_closed && until_ms.is_none(),
                 };
                 is_in_time
+                    && request.shorter_delay_ms.is_none()
                     && *ceiling <= limits.ceiling
                     && accepts_nothing(accept, limits.ceiling)
                     && self.allows_terms(&terms.terms, limits, agenda)

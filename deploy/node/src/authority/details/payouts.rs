@@ -32,7 +32,7 @@ impl Facts {
         figures
     }
 
-    pub(super) fn payout_step(&self, step: &PayoutStep) -> StepDetails {
+    pub(super) fn payout_step(&self, step: &PayoutStep, delay_ms: Option<u64>) -> StepDetails {
         let sum = |name: Name, payments: &Tally| name.claimed().fen(payments.fen).count(payments.count);
         match step {
             PayoutStep::Release { terms, ceiling, until_ms, accept } => {
@@ -40,7 +40,7 @@ impl Facts {
                 figures.extend(self.terms(&terms.terms));
                 figures.extend(until_ms.map(|until| Name::Until.checked().at(until)));
                 figures.extend(of_accepted(accept, until_ms.map(|_| explained_max(*ceiling))));
-                figures.push(self.delay(None));
+                figures.push(self.delay(delay_ms));
                 let kind = if until_ms.is_some() { Kind::Follow } else { Kind::Release };
                 kind.with(figures)
             }

@@ -97,10 +97,13 @@ async fn one_approval_closes_and_weeks_later_releases_and_ends() {
 async fn an_agenda_covers_no_finding_no_higher_sum_and_no_other_terms() {
     let (office, _) = Office::with_agenda(EventState::Closed, &finish()).await;
     let usual = || office.first_terms(3, &[IDENTITY]);
+    let mut hurried = release(usual(), 450, None, &[]);
+    hurried["shorter_delay_ms"] = json!(0);
     for beyond in [
         release(usual(), 500, None, &["row 1"]),
         release(usual(), 500, None, &["up to 5.01 yuan that killed nodes could not journal"]),
         release(usual(), 501, None, &[]),
+        hurried,
         release(usual(), 500, Some(NOW.plus(DAY)), &[]),
         release(office.first_terms(2, &[IDENTITY]), 500, None, &[]),
         release(office.first_terms(3, &[IDENTITY, "https://other.example:443/"]), 500, None, &[]),

@@ -2,9 +2,11 @@
 
 use admin::money::release::delay;
 use admin::security::approvals::awaited;
+use payment::payout::settings::Backend;
 
-use super::agendas::agenda;
+use super::agendas::{agenda, finish};
 use super::*;
+use crate::payouts::testing::{finance, release, request, terms};
 
 const ACTIVATE: &str = "PUT /v1/event";
 const AGENDAS: &str = "POST /v1/agendas";
@@ -64,6 +66,31 @@ async fn a_launch_that_has_begun_activates_at_no_earlier_time() {
     office.ask(ACTIVATE, &activation(APPROVED_MS - 1)).await;
     let office = Office::with_agenda(EventState::Ended, &launch).await.0;
     office.send(ACTIVATE, &activation(APPROVED_MS)).await.expect("as approved");
+}
+
+#[tokio::test]
+async fn an_activation_that_has_failed_under_a_launch_frees_no_earlier_one() {
+    let mut launch = agenda(NEXT_BUILD, json!([{ "activate": { "accept": [] } }]));
+    launch["slots"] = json!(starting_at(NEXT_BUILD, APPROVED_MS).slots);
+    let (office, _) = Office::with_agenda(EventState::Ended, &launch).await;
+    let lost = office.send_to_fate(ACTIVATE, &activation(APPROVED_MS), Fate::LostBefore).await;
+    assert_eq!(lost.expect_err("it is lost").kind, ErrorKind::Unknown);
+    office.ask(ACTIVATE, &activation(APPROVED_MS - 1)).await;
+}
+
+#[tokio::test]
+async fn one_approval_of_a_release_or_a_finish_shortens_the_delay_that_it_shows() {
+    let release = json!(request(release(terms(Backend::Wallet).sign(&finance()), 500)));
+    for (call, mut body) in [("POST /v1/payouts", release), (AGENDAS, finish())] {
+        let office = Office::new(EventState::Open).await;
+        delay::impose(&*office.kv, BUILD, 60_000, NOW).await.expect("stored");
+        office.approve(call, &body).await;
+        body["shorter_delay_ms"] = json!(30_000);
+        office.approve(call, &body).await;
+        assert_eq!(office.delay_ms().await, 60_000);
+        office.send(call, &body).await.expect("approved");
+        assert_eq!(office.delay_ms().await, 30_000);
+    }
 }
 
 #[tokio::test]
