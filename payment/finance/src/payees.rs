@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use sheet::check::Meaning;
+use sheet::check::{self, Meaning};
 use sheet::grid::Grid;
 use sheet::number::is_digits;
 use sheet::review::Purpose;
@@ -100,6 +100,9 @@ impl Payees {
         let user = of(Field::Payee, Meaning::User)?;
         let name = of(Field::Name, Meaning::Holder)?;
         let account = of(Field::Account, Meaning::Account)?;
+        if let Some(fault) = check::more_than_an_account(&account) {
+            return Err(place.complaint(&[Field::Account], format!("{}; {}", fault.message, fault.hint)));
+        }
         let account = without_marks(&account).map_err(|why| place.complaint(&[Field::Account], why))?;
         if user.is_empty() || name.is_empty() || account.is_empty() {
             return Ok(());

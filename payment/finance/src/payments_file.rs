@@ -130,7 +130,7 @@ impl<'p> PaymentsFile<'p> {
                 (Err(complaint), _) => Err(complaint),
                 (Ok(Reference::Other(_)), Some(column)) => Err(payment.place.at(column, MISPLACED)),
                 _ if payment.is_no_payment() => Ok(()),
-                _ => see(&payment),
+                _ => payment.check_strikes().and_then(|()| see(&payment)),
             };
             reading.complaints.extend(seen.err());
         };

@@ -110,7 +110,7 @@ fn user_columns(row: &Row) -> Vec<usize> {
     row.texts().filter(|(_, name)| is_user(name)).map(|(column, _)| column).collect()
 }
 
-/// A table that is being read. Each sheet begins with a header, or has only one column.
+/// A table that is being read. Each sheet begins with a header, perhaps below a merged title, or has only one column.
 #[derive(Default)]
 struct Table {
     /// The sheet of the last row; `None` before the first row.
@@ -121,14 +121,25 @@ struct Table {
     fields: Option<usize>,
     /// True if that header is the one of `export winners`.
     is_of_winners: bool,
+    /// The place of a title whose header has not come yet.
+    title: Option<RowPlace>,
 }
 
 impl Table {
     /// Returns the user of a row; `None` for a header.
     fn user(&mut self, row: &Row) -> Result<Option<Login>, Complaint> {
         let place = RowPlace::of(row, None);
-        if self.sheet.replace(row.sheet.clone()).as_ref() != Some(&row.sheet) {
+        if self.sheet.as_ref() != Some(&row.sheet) {
             let columns = user_columns(row);
+            if columns.is_empty() && is_title(row) {
+                self.title.get_or_insert(place);
+                return Ok(None);
+            }
+            if !columns.is_empty() {
+                self.title = None;
+            }
+            self.check_title()?;
+            self.sheet = Some(row.sheet.clone());
             self.is_of_winners = row.texts().any(|(_, name)| headers::is_name_of("packet_id", name));
             self.column = columns.first().copied();
             match columns[..] {
@@ -160,6 +171,17 @@ impl Table {
         let meaning = if self.is_of_winners { Meaning::ExportedUser } else { Meaning::User };
         user_in_cell(row, column, meaning).map(Some)
     }
+
+    /// Refuses a title without a header, because it may be an id.
+    fn check_title(&self) -> Result<(), Complaint> {
+        let message = "this may be a title or an id; put the header user (用户) above the ids";
+        self.title.as_ref().map_or(Ok(()), |title| Err(title.at(0, message)))
+    }
+}
+
+/// Returns true for a row of words that are merged across columns.
+fn is_title(row: &Row) -> bool {
+    matches!(&row.cells[..], [only] if only.look.columns_right > 0 && !is_digits(&only.text))
 }
 
 /// The users of a file, up to its first complaint.
@@ -201,6 +223,7 @@ fn read_table(file: &str, grid: &Grid) -> Result<(Vec<Login>, Review)> {
     let mut table = Table::default();
     let mut collected = Collected::default();
     let review = grid.read(Purpose::Choice, &is_header, &mut |row| collected.add(|| table.user(row)));
+    collected.add(|| table.check_title().map(|()| None));
     collected.finish(file, review)
 }
 

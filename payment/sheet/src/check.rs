@@ -4,9 +4,12 @@
 //!
 //! Not here: doubts that need more than one row (`review`).
 
+mod account;
 mod content;
+mod numerals;
 mod shown;
 
+pub use self::account::more_than_an_account;
 pub(crate) use self::content::long_tail;
 pub use self::content::{ends_in_zeros, other_encoding, rounded_to_zeros};
 use crate::cell::Cell;
@@ -55,12 +58,17 @@ pub struct Doubt {
 #[derive(Debug)]
 pub struct Omission {
     pub column: usize,
-    /// True if the sign can mean nothing else.
-    pub is_certain: bool,
+    /// True if the sign is too grave for a list that chooses whom to pay or to hold.
+    pub is_grave: bool,
     pub fault: Fault,
 }
 
 impl Meaning {
+    /// Returns true for an id or an account.
+    pub(crate) fn is_identifying(self) -> bool {
+        matches!(self, Meaning::User | Meaning::ExportedUser | Meaning::Account)
+    }
+
     pub(crate) fn subject(self) -> &'static str {
         match self {
             Meaning::Name | Meaning::Holder => "the name",
@@ -108,11 +116,45 @@ fn struck(cell: &Cell) -> Option<Fault> {
     }
 }
 
-/// Returns the refusal of a column that is read although its header is struck through.
-pub fn struck_header(header: &Cell) -> Option<Fault> {
+/// Returns the refusal of a column that is read although its header, one of `headers`, shows it as out of date.
+pub fn header(header: &Cell, headers: &[Cell]) -> Option<Fault> {
+    let fault = struck(header).or_else(|| replaced(header, headers))?;
     let name = quoted(&header.text);
-    let fault = struck(header)?;
     Some(fault.about(&format!("the header {name}"), &format!("列名 {name} ")))
+}
+
+/// Refuses a hidden column beside its visible successor, such as 账号 beside 新账号.
+fn replaced(header: &Cell, headers: &[Cell]) -> Option<Fault> {
+    if !header.look.is_column_hidden {
+        return None;
+    }
+    let mut visible = headers.iter().filter(|other| !other.look.is_column_hidden);
+    let successor = quoted(&visible.find(|other| remarks::renews(&other.text, &header.text))?.text);
+    let fault = Fault::new(
+        format!("is hidden, but would be read instead of {successor}"),
+        "delete the old column, and give the new one its name",
+    );
+    Some(
+        fault.zh(
+            format!("已隐藏，但读取的是它，而不是 {successor}"),
+            "请删除旧的一列，并把新的一列改成它的列名",
+        ),
+    )
+}
+
+/// Returns the refusal of a second value below a header that is merged across columns.
+pub(crate) fn second_value() -> Fault {
+    Fault::new("this is a second value below a merged header", "give each column its own header")
+        .zh("合并的列名下面有两个值", "请给每一列单独的列名")
+}
+
+/// Returns the doubt about a sheet whose name takes it out.
+pub(crate) fn cancelled_sheet(name: &str) -> Option<Fault> {
+    let shown = quoted(name);
+    (remarks::only_cancels(name) || name.contains("作废")).then(|| {
+        Fault::new(format!("the sheet is named {shown}, but it counts"), "hide, delete or rename the sheet")
+            .zh(format!("工作表名为 {shown}，但仍会计入"), "请隐藏、删除这张工作表，或改名")
+    })
 }
 
 fn hidden(cell: &Cell) -> Option<Fault> {
@@ -122,14 +164,23 @@ fn hidden(cell: &Cell) -> Option<Fault> {
     })
 }
 
-/// Returns the signs that the row of these cells is left out: it is hidden, or one of its remarks is struck through or cancels it.
+/// Returns the signs that the row of these cells is left out: it is hidden, a rule can strike it through, or one of its
+/// remarks is struck through or cancels it.
 pub fn omissions(cells: &[Cell], is_remark: impl Fn(&Cell) -> bool) -> Vec<Omission> {
     let mut omissions = Vec::new();
     if let Some(cell) = cells.iter().find(|cell| cell.look.is_row_hidden && !cell.look.is_continued) {
         let fault =
             Fault::new("this row is hidden or filtered out, but it counts", "show the row, or delete it")
                 .zh("这一行被隐藏或筛选掉了，但仍会计入", "请取消隐藏，或删除这一行");
-        omissions.push(Omission { column: cell.column, is_certain: true, fault });
+        omissions.push(Omission { column: cell.column, is_grave: true, fault });
+    }
+    if let Some(cell) = cells.iter().find(|cell| cell.look.has_striking_rule && !is_remark(cell)) {
+        let fault = Fault::new(
+            "a conditional format can strike this cell through, but its row counts",
+            "delete the rows that it strikes, and remove the rule",
+        )
+        .zh("条件格式可能给这个单元格加删除线，但这一行仍会计入", "请删除带删除线的行，并清除这条规则");
+        omissions.push(Omission { column: cell.column, is_grave: true, fault });
     }
     let remarks = || cells.iter().filter(|cell| is_remark(cell));
     if let Some(cell) = remarks().find(|cell| cell.look.strike == Strike::Whole) {
@@ -138,18 +189,14 @@ pub fn omissions(cells: &[Cell], is_remark: impl Fn(&Cell) -> bool) -> Vec<Omiss
             "remove the line, or delete the row",
         )
         .zh("这个单元格带删除线，但这一行仍会计入", "请去掉删除线，或删除这一行");
-        omissions.push(Omission { column: cell.column, is_certain: false, fault });
+        omissions.push(Omission { column: cell.column, is_grave: false, fault });
     }
     if let Some(cell) = remarks().find(|cell| !cell.is_number() && remarks::cancels(&cell.text)) {
         let remark = quoted(&cell.text);
         let fault =
             Fault::new(format!("this row says {remark}, but it counts"), "if it is cancelled, delete it")
                 .zh(format!("这一行写着 {remark}，但仍会计入"), "如已作废，请删除这一行");
-        omissions.push(Omission {
-            column: cell.column,
-            is_certain: remarks::only_cancels(&cell.text),
-            fault,
-        });
+        omissions.push(Omission { column: cell.column, is_grave: remarks::only_cancels(&cell.text), fault });
     }
     omissions
 }

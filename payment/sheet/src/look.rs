@@ -1,13 +1,17 @@
 //! The ways in which a workbook shows a person something else than a cell's value.
 //!
-//! Not here: whether that matters (`check`). Colours and conditional formats are not read.
+//! Not here: whether that matters (`check`). Colours are not read, and conditions are not evaluated.
 
 /// The appearance of a cell. The default is that of a cell in a text file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Look {
     /// The text that a number format shows, if it differs from the value.
     pub shown: Option<Box<str>>,
+    /// True if that text has the decimal mark of its author's locale, which may be a comma.
+    pub has_local_marks: bool,
     pub strike: Strike,
+    /// True if a conditional format can strike the cell through.
+    pub has_striking_rule: bool,
     /// True if the row is hidden or filtered out.
     pub is_row_hidden: bool,
     pub is_column_hidden: bool,

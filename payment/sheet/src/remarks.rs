@@ -3,6 +3,8 @@
 use crate::words;
 
 const SCALED_UNITS: [&str; 3] = ["万元", "千元", "亿元"];
+/// What follows 分 in the name of a company or of its branch.
+const BRANCHES: [&str; 8] = ["公司", "行", "部", "店", "支", "理处", "众", "期"];
 /// Words that hint at another unit, but may also be part of a harmless remark.
 const DOUBTFUL_UNITS: &str = "美元 美金 港元 港币 欧元 日元 台币 usd hkd (eur) $ € 单位角 单位万 单位千 单位百 (万 (角) thousands millions incents";
 /// The traditional characters in the words of a workbook, and the simplified ones in the same order.
@@ -46,12 +48,12 @@ pub fn cancels(text: &str) -> bool {
     key == "void" || words.iter().any(|word| key.contains(word))
 }
 
-/// Returns true for a remark that says nothing but that its row is taken out.
+/// Returns true for a remark that says nothing but that its row is taken out. 撤销 and "withdrawn" may also be said of
+/// a hold or of money.
 pub fn only_cancels(text: &str) -> bool {
     let key = key(text);
     let word = key.trim_matches(['(', ')']).trim_start_matches(['已', '此', '本', '行']);
-    is_one_of("作废 取消 删除 撤销 不计入 void cancelled canceled deleted withdrawn", word)
-        || word.starts_with("作废")
+    is_one_of("作废 取消 删除 不计入 void cancelled canceled deleted", word) || word.starts_with("作废")
 }
 
 /// Returns true for a remark that may give amounts another unit than yuan.
@@ -68,7 +70,18 @@ pub fn names_other_unit(text: &str) -> bool {
         character.is_ascii_digit() || "一二两三四五六七八九十百千壹贰叁肆伍陆柒捌玖拾佰仟".contains(character)
     };
     let is_scaled = |unit: &&str| key.match_indices(*unit).any(|(at, _)| !key[..at].ends_with(is_numeral));
+    // 单位 is also a company, as in 付款单位：分公司.
+    let is_company = |rest: &str| BRANCHES.iter().any(|branch| rest.starts_with(branch));
     let is_fen = ["分", "fen"].contains(&key.as_str())
-        || ["单位分", "(分)", "(fen)"].iter().any(|unit| key.contains(unit));
+        || ["(分)", "(fen)"].iter().any(|unit| key.contains(unit))
+        || key.split("单位分").skip(1).any(|rest| !is_company(rest));
     is_fen || SCALED_UNITS.iter().any(is_scaled)
+}
+
+/// Returns true if a header names a newer version of the column `old`, as 新账号 does of 账号.
+pub fn renews(header: &str, old: &str) -> bool {
+    let header = key(header);
+    let Some((before, after)) = header.split_once(&key(old)) else { return false };
+    let words = ["新", "更正", "正确", "修改", "变更", "调整", "new", "correct", "updated"];
+    words.iter().any(|word| before.contains(word) || after.contains(word))
 }

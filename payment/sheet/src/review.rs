@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use world::text::{grouped, printable};
 
-use crate::check::{self, Meaning};
+use crate::check::{self, Doubt, Meaning};
 use crate::error::{Fault, Place, ReadError};
 use crate::row::{Cell, Row, Trace};
 
@@ -51,9 +51,11 @@ pub(crate) struct Reviewer {
     /// True once a value of that sheet was read.
     is_below_titles: bool,
     /// A unit in that sheet's name or titles. It matters once an amount is read.
-    unit: Option<(Place, Fault)>,
-    /// The columns of that sheet whose header is struck through.
-    struck_headers: BTreeMap<usize, (Place, Fault)>,
+    unit: Option<(Place, Doubt)>,
+    /// The columns of that sheet whose header shows them as out of date.
+    outdated_headers: BTreeMap<usize, (Place, Fault)>,
+    /// The columns whose header is merged across others, each with the last of those.
+    wide_headers: BTreeMap<usize, usize>,
     long_numbers: BTreeMap<usize, LongNumbers>,
 }
 
@@ -87,7 +89,8 @@ impl Reviewer {
             sheet: None,
             is_below_titles: false,
             unit: None,
-            struck_headers: BTreeMap::new(),
+            outdated_headers: BTreeMap::new(),
+            wide_headers: BTreeMap::new(),
             long_numbers: BTreeMap::new(),
         }
     }
@@ -102,16 +105,21 @@ impl Reviewer {
             return self.add_unread(row, is_header);
         }
         if let Some((place, fault)) =
-            trace.read.iter().find_map(|(column, _)| self.struck_headers.remove(column))
+            trace.read.iter().find_map(|(column, _)| self.outdated_headers.remove(column))
         {
             self.refusal.get_or_insert_with(|| fault.at(place));
         }
         if !std::mem::replace(&mut self.is_below_titles, true) {
             self.review.sheets.extend(row.sheet.as_deref().map(str::to_owned));
+            if let Some(fault) = row.sheet.as_deref().and_then(check::cancelled_sheet) {
+                self.report(Place::line(row.line), fault, self.purpose == Purpose::Choice);
+            }
         }
-        if let Some((place, fault)) = self.unit.take_if(|_| trace.has_yuan) {
-            self.warn(place, fault);
+        if let Some((place, doubt)) = self.unit.take_if(|_| trace.has_yuan) {
+            let is_refusal = doubt.is_refusal();
+            self.report(place, doubt.fault, is_refusal);
         }
+        self.add_second_values(row, &trace);
         self.add_omissions(row, &trace);
         self.add_long_numbers(row, &trace);
         for (column, fault) in trace.warnings {
@@ -121,43 +129,50 @@ impl Reviewer {
 
     /// Looks at a title or a header.
     fn add_unread(&mut self, row: &Row, is_header: &dyn Fn(&Row) -> bool) {
-        if self.is_below_titles {
-            return;
-        }
         if is_header(row) {
-            let struck =
-                |cell: &Cell| Some((cell.column, (row.place(cell.column), check::struck_header(cell)?)));
-            self.struck_headers = row.cells.iter().filter_map(struck).collect();
-        } else if self.unit.is_none() {
-            let unit_in = |cell: &Cell| Some((row.place(cell.column), check::unit(&cell.text)?.fault));
-            self.unit = row.cells.iter().find_map(unit_in);
+            let outdated =
+                |cell: &Cell| Some((cell.column, (row.place(cell.column), check::header(cell, &row.cells)?)));
+            self.outdated_headers = row.cells.iter().filter_map(outdated).collect();
+            let wide = row.cells.iter().filter(|cell| cell.look.columns_right > 0);
+            self.wide_headers =
+                wide.map(|cell| (cell.column, cell.column + usize::from(cell.look.columns_right))).collect();
+        } else if !self.is_below_titles {
+            let unit_in = |cell: &Cell| Some((row.place(cell.column), check::unit(&cell.text)?));
+            let units = self.unit.take().into_iter().chain(row.cells.iter().filter_map(unit_in));
+            // The first refusal, or else the first warning.
+            self.unit = units.min_by_key(|(_, doubt)| !doubt.is_refusal());
+        }
+    }
+
+    /// Refuses an id or an account that goes on in the next column, below the same header.
+    fn add_second_values(&mut self, row: &Row, trace: &Trace) {
+        for (column, _) in trace.read.iter().filter(|(_, meaning)| meaning.is_identifying()) {
+            let Some(&last) = self.wide_headers.get(column) else { continue };
+            if let Some(second) = row.cells.iter().find(|cell| (column + 1..=last).contains(&cell.column)) {
+                self.report(row.place(second.column), check::second_value(), true);
+            }
         }
     }
 
     fn begin_sheet(&mut self, row: &Row) {
         self.sheet.clone_from(&row.sheet);
         self.is_below_titles = false;
-        self.struck_headers.clear();
+        self.outdated_headers.clear();
+        self.wide_headers.clear();
         let doubt = row.sheet.as_deref().and_then(check::unit_of_sheet);
-        self.unit = doubt.map(|doubt| (Place::line(1), doubt.fault));
+        self.unit = doubt.map(|doubt| (Place::line(1), doubt));
     }
 
     fn add_omissions(&mut self, row: &Row, trace: &Trace) {
         let is_remark = |cell: &Cell| trace.read.iter().all(|(column, _)| *column != cell.column);
         for omission in check::omissions(&row.cells, is_remark) {
-            let place = row.place(omission.column);
-            if omission.is_certain && self.purpose == Purpose::Choice {
-                self.refusal.get_or_insert_with(|| omission.fault.at(place));
-            } else {
-                self.warn(place, omission.fault);
-            }
+            let is_refusal = omission.is_grave && self.purpose == Purpose::Choice;
+            self.report(row.place(omission.column), omission.fault, is_refusal);
         }
     }
 
     fn add_long_numbers(&mut self, row: &Row, trace: &Trace) {
-        let exact = trace.read.iter().filter(|(_, meaning)| {
-            matches!(meaning, Meaning::User | Meaning::ExportedUser | Meaning::Account)
-        });
+        let exact = trace.read.iter().filter(|(_, meaning)| meaning.is_identifying());
         for &(column, meaning) in exact {
             let Some(Cell { text, .. }) = row.cell(column) else { continue };
             let Some(tail) = check::long_tail(text) else { continue };
@@ -170,6 +185,14 @@ impl Reviewer {
             if tail.len() >= TELLING_ZEROS {
                 numbers.first_telling.get_or_insert_with(|| (row.place(column), meaning));
             }
+        }
+    }
+
+    fn report(&mut self, place: Place, fault: Fault, is_refusal: bool) {
+        if is_refusal {
+            self.refusal.get_or_insert_with(|| fault.at(place));
+        } else {
+            self.warn(place, fault);
         }
     }
 

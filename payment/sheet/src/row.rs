@@ -67,6 +67,16 @@ pub fn cell_name(sheet: Option<&str>, column: usize, row: usize) -> String {
     format!("{sheet}{}{row}", column_letters(column))
 }
 
+/// Returns the row from 1 and the column from 0 of a name like `D2` or `$D$2`.
+pub(crate) fn position_of(name: &str) -> Option<(usize, usize)> {
+    let name = name.replace('$', "");
+    let (letters, digits) = name.split_at(name.find(|letter: char| !letter.is_ascii_uppercase())?);
+    let column = letters.bytes().try_fold(0_usize, |before, letter| {
+        before.checked_mul(LETTERS)?.checked_add(usize::from(letter - b'A') + 1)
+    })?;
+    Some((digits.parse().ok()?, column.checked_sub(1)?))
+}
+
 /// The readers of a cell return `None` for an empty one. Their errors say what is wrong, and what to do.
 impl Row {
     pub fn cell(&self, column: usize) -> Option<&Cell> {

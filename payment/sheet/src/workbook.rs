@@ -83,15 +83,20 @@ impl<'a> Workbook<'a> {
     /// A workbook stores equal texts once, so a single row can be far larger than the file. A caller that gets
     /// single cells can stop within such a row.
     pub fn cells<'w>(&'w mut self, tab: &'w str) -> Result<Cells<'w>, ReadError> {
-        let (ranges, cells): (_, Cells<'w>) = match &mut self.content {
-            Content::Streamed(streamed) => (streamed.merged(tab)?, Box::new(streamed.cells(tab)?)),
+        let (ranges, ruled, cells): (_, _, Cells<'w>) = match &mut self.content {
+            Content::Streamed(streamed) => {
+                (streamed.merged(tab)?, streamed.ruled(tab)?, Box::new(streamed.cells(tab)?))
+            }
             Content::Held(tabs) => {
                 let held = find(tabs, tab)?;
-                (held.merged.clone(), Box::new(held.cells.iter().cloned().map(Ok)))
+                (held.merged.clone(), held.ruled, Box::new(held.cells.iter().cloned().map(Ok)))
             }
         };
         let mut merged = Merged::new(ranges);
-        let mut uncovered = move |(row, cell): (usize, Cell)| Some((row, merged.uncovered(row, cell)?));
+        let mut uncovered = move |(row, mut cell): (usize, Cell)| {
+            cell.look.has_striking_rule = ruled.is_some_and(|range| range.contains(row, cell.column));
+            Some((row, merged.uncovered(row, cell)?))
+        };
         Ok(Box::new(cells.filter_map(move |stored| stored.map(&mut uncovered).transpose())))
     }
 }

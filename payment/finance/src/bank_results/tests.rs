@@ -199,6 +199,15 @@ fn a_result_that_shows_something_else_than_it_stores_is_refused() {
             changed(|sheet| sheet.merge_range(2, 2, 3, 2, "5", &Format::new())?.write(3, 2, 5)),
             "C4: the payment has no amount",
         ),
+        (
+            changed(|sheet| sheet.write_row(0, 0, ["美元账户", "单位：万元"])),
+            "says that amounts are not in yuan",
+        ),
+        (changed(|sheet| sheet.set_name("回单（万元）")), "the sheet's name"),
+        (
+            changed(|sheet| sheet.write(1, 3, "user")?.write_with_format(2, 3, "7", &struck)),
+            "D3: the cell is struck through",
+        ),
     ] {
         let refusal = results_of(bytes).expect_err(words).to_string();
         assert!(refusal.contains(words), "{refusal}");
@@ -206,14 +215,10 @@ fn a_result_that_shows_something_else_than_it_stores_is_refused() {
 }
 
 #[test]
-fn a_result_with_a_filter_or_a_unit_counts_with_a_warning() {
+fn a_result_with_a_filter_or_a_doubtful_unit_counts_with_a_warning() {
     for (bytes, words) in [
         (changed(|sheet| sheet.set_row_hidden(3)), "A4: this row is hidden"),
-        (
-            changed(|sheet| sheet.write(0, 0, "单位：万元")),
-            "A1: \"单位：万元\" says that amounts are not in yuan",
-        ),
-        (changed(|sheet| sheet.set_name("回单（万元）")), "the sheet's name"),
+        (changed(|sheet| sheet.write(0, 0, "美元账户")), "A1: this cell shows"),
     ] {
         let rows = rows_of(bytes, "").expect(words);
         assert_eq!(rows.entries.len(), 2);

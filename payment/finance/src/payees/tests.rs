@@ -1,6 +1,6 @@
 //! Lists of payees as people keep them.
 
-use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
+use rust_xlsxwriter::{ConditionalFormatFormula, Format, Workbook, Worksheet, XlsxError};
 
 use super::*;
 
@@ -29,6 +29,11 @@ fn an_account_that_may_be_wrong_is_refused_at_its_cell() {
         ("7,甲,6201.0", "cell C3: this is no whole account"),
         ("7,甲\t乙,61", "cell B3: the name holds a line break"),
         ("7,甲,同上", "cell C3: this is no whole account"),
+        ("7,甲,about6222020000000001234", "cell C3: the cell holds a word beside"),
+        ("7,甲,ICBC 6222 0200 0000 0001 234", "cell C3: the cell holds a word beside"),
+        ("7,甲,6222020000001234 old", "cell C3: the cell holds a word beside"),
+        ("7,甲,6222020000001234 6222020000005678", "or a second account"),
+        ("7,甲,new a@example.com", "cell C3: the cell holds a word beside"),
         ("7,甲,61\n7,甲,62", "cell A4: row 3 has other details"),
     ] {
         let refusal = list(rows).expect_err(rows).to_string();
@@ -48,6 +53,10 @@ fn an_account_that_a_workbook_stores_as_a_long_number_is_refused() {
             .to_string()
             .contains("C2: the account is stored as a number, which a spreadsheet has rounded")
     );
+}
+
+fn rule(format: &Format) -> ConditionalFormatFormula {
+    ConditionalFormatFormula::new().set_rule(r#"=$D2="离职""#).set_format(format)
 }
 
 /// Returns a list of one payee, after a change of its sheet.
@@ -85,6 +94,19 @@ fn a_workbook_that_shows_another_payee_than_it_stores_is_refused_at_its_cell() {
             r#"C1: the header "账号" is struck"#,
         ),
         (changed(|sheet| sheet.set_row_hidden(1)), "A2: this row is hidden"),
+        (
+            changed(|sheet| sheet.add_conditional_format(1, 0, 9, 3, &rule(&struck))),
+            "A2: a conditional format can strike",
+        ),
+        (
+            changed(|sheet| sheet.set_column_hidden(2)?.write(0, 3, "新账号")),
+            r#"C1: the header "账号" is hidden"#,
+        ),
+        (
+            changed(|sheet| sheet.merge_range(0, 2, 0, 3, "账号", &plain)?.write(1, 3, "5678")),
+            "D2: this is a second value",
+        ),
+        (changed(|sheet| sheet.set_name("旧名单（作废）")), "the sheet is named"),
     ] {
         let refusal = read.expect_err(words).to_string();
         assert!(refusal.contains(words), "{refusal}");
@@ -113,4 +135,33 @@ fn an_ordinary_list_names_its_sheet_and_has_no_warning() {
     let cards =
         list("7,甲,6222021234567890\n8,乙,6222021234567891\n9,丙,'6222021234567890000").expect("read");
     assert_eq!(cards.summary.describe(), "staff.csv: 3 users");
+}
+
+#[test]
+fn accounts_of_banks_and_wallets_may_have_letters() {
+    for account in [
+        "NRA 6222020000000001234",
+        "ACC0000000000000001",
+        "DE89 3704 0044 0532 0130 00",
+        "GB29 NWBK 6016 1331 9268 19",
+        "622202 0000000001234",
+        "ada13800138000",
+        "ada.l@example.com",
+    ] {
+        assert_eq!(list(&format!("7,甲,{account}")).expect(account).summary.users, 1);
+    }
+}
+
+#[test]
+fn colours_by_rule_a_merged_header_and_a_row_of_sums_raise_no_doubt() {
+    let plain = Format::new();
+    for read in [
+        changed(|sheet| {
+            sheet.add_conditional_format(1, 0, 9, 3, &rule(&Format::new().set_font_color("FF0000")))
+        }),
+        changed(|sheet| sheet.merge_range(0, 2, 0, 3, "账号", &plain)),
+        changed(|sheet| sheet.merge_range(2, 0, 2, 2, "合计", &plain)?.write(2, 3, 1)),
+    ] {
+        assert_eq!(read.expect("read").summary.describe(), r#"staff.xlsx: 1 user from the sheet "员工""#);
+    }
 }

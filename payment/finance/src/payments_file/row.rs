@@ -7,6 +7,7 @@ use payment::payout::id::{ORDER_ID_LEN, ORDER_ID_PREFIX, OrderId, SHORT_ID_LEN, 
 use payment::payout::purse::OrderState;
 use payment::reconcile::statement::Reference;
 use sheet::error::quoted;
+use sheet::look::Strike;
 use sheet::row::{Row, cell_name};
 use sheet::words::is_placeholder;
 use ticket::id::BuildId;
@@ -270,6 +271,16 @@ impl PaymentRow<'_> {
             return Ok(());
         };
         Err(self.place.at(column, "a quote opens here and swallows the next rows; close it, or remove it"))
+    }
+
+    /// Refuses a payee or a direction that is struck through. Their readers take any text.
+    pub(super) fn check_strikes(&self) -> Result<(), Complaint> {
+        for (column, _) in self.texts(&[Field::Payee, Field::Direction]) {
+            if self.row.cell(column).is_some_and(|cell| cell.look.strike != Strike::None) {
+                self.row.text(column).map_err(|why| self.place.at(column, why))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns true for a sum, or a remark below the table.

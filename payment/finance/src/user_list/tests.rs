@@ -87,3 +87,30 @@ fn an_id_that_a_format_pads_with_zeros_is_refused() {
         read.expect_err("padded").to_string().contains(r#"A1: the id is shown as "007", but stored as "7""#)
     );
 }
+
+fn titled(rows: &[&str]) -> Result<UserList> {
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet();
+    sheet.merge_range(0, 0, 0, 2, "风控名单", &Format::new()).expect("merged");
+    sheet.write_column(1, 0, rows.iter().copied()).expect("written");
+    parse(Path::new("bots.xlsx"), workbook.save_to_buffer().expect("saved"))
+}
+
+#[test]
+fn a_merged_title_and_its_header_are_no_users() {
+    assert_eq!(titled(&["用户", "7"]).expect("read").users, ["7".parse().expect("a login")]);
+}
+
+#[test]
+fn a_merged_title_without_a_header_is_refused() {
+    for rows in [&["7"][..], &[]] {
+        assert!(
+            titled(rows).expect_err("no header").to_string().contains("A1: this may be a title or an id")
+        );
+    }
+}
+
+#[test]
+fn a_hold_that_is_revoked_is_no_cancelled_row() {
+    assert_eq!(parse(Path::new("freed.csv"), "用户,处理\n7,撤销".into()).expect("read").users.len(), 1);
+}

@@ -168,7 +168,7 @@ impl Form {
                 findings.warn(place, header::unread(cell));
                 continue;
             };
-            if let Some(fault) = check::struck_header(cell).filter(|_| field != Field::Note) {
+            if let Some(fault) = check::header(cell, &head.cells).filter(|_| field != Field::Note) {
                 findings.refuse(place.clone(), fault);
             }
             if positions.insert(field, cell.column).is_some() && field != Field::Note {

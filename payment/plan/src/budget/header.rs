@@ -193,7 +193,7 @@ impl Header {
     fn add(&mut self, column: Column, sheet: &Sheet, cell: &Cell, findings: &mut Findings) {
         let place = sheet.place(&sheet.rows[self.index], cell.column);
         let name = column.name();
-        if let Some(fault) = check::struck_header(cell) {
+        if let Some(fault) = check::header(cell, &sheet.rows[self.index].cells) {
             findings.refuse(place.clone(), fault);
         }
         if self.positions.insert(column, cell.column).is_some() {

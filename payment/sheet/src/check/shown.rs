@@ -2,6 +2,7 @@
 //!
 //! A format that only decorates, such as `¥#,##0.00`, raises no doubt. Floats only compare here; no value comes of them.
 
+use super::numerals::in_digits;
 use super::{Doubt, Meaning, Severity, other_unit};
 use crate::cell::{Cell, Form};
 use crate::date::SECONDS_PER_DAY;
@@ -37,12 +38,17 @@ const ACCOUNT_ENDS: usize = 3;
 pub(super) fn doubt(cell: &Cell, meaning: Meaning) -> Option<Doubt> {
     let shown = cell.look.shown.as_deref()?;
     let stored = cell.text.parse::<f64>().ok().filter(|_| cell.is_number());
+    let decimal_marks: &[char] = if cell.look.has_local_marks { &['.', ','] } else { &['.'] };
+    let shows = |shown: &str, scale: f64, stored: f64| shows_number(shown, decimal_marks, scale, stored);
     let agrees = match (meaning, stored) {
         (Meaning::Quantity, None) => {
             digits_of(shown) == digits_of(&cell.text) && scale(shown) == scale(&cell.text)
         }
         (_, None) => false,
-        (Meaning::Quantity, Some(stored)) => !shown.contains('%') && shows(shown, scale(shown), stored),
+        (Meaning::Quantity, Some(stored)) => match in_digits(shown) {
+            Some(digits) => shows(&digits, 1.0, stored),
+            None => !shown.contains('%') && shows(shown, scale(shown), stored),
+        },
         // A number above 1 is read as it is written, and a smaller one as a fraction.
         (Meaning::Percentage, Some(stored)) => {
             shows(shown, if shown.contains('%') && stored <= 1.0 { PERCENT } else { 1.0 }, stored)
@@ -52,6 +58,7 @@ pub(super) fn doubt(cell: &Cell, meaning: Meaning) -> Option<Doubt> {
             cell.form == Form::Date || (!shown.contains(char::is_alphabetic) && shows(shown, 1.0, stored))
         }
         (Meaning::Detail, Some(_)) if cell.form == Form::Date => true,
+        (Meaning::Detail, Some(stored)) if !is_digits(&cell.text) => shows(shown, 1.0, stored),
         (Meaning::Account | Meaning::Detail, Some(_)) => shows_digits(&shown.replace('-', ""), &cell.text),
         (Meaning::Name | Meaning::Holder | Meaning::User | Meaning::ExportedUser, Some(_)) => {
             shows_digits(shown, &cell.text)
@@ -110,9 +117,8 @@ fn scale(shown: &str) -> f64 {
     SCALES.iter().find(|(sign, _)| shown.contains(sign)).map_or(1.0, |(_, factor)| *factor)
 }
 
-/// Returns true if the number in a text, times `scale`, is the size of `stored`. An `.ods` file has the decimal mark of
-/// its author's locale, so either will do.
-fn shows(shown: &str, scale: f64, stored: f64) -> bool {
+/// Returns true if the number in a text, times `scale`, is the size of `stored`. Any of the decimal marks will do.
+fn shows_number(shown: &str, decimal_marks: &[char], scale: f64, stored: f64) -> bool {
     let is_digit = |character: char| character.is_ascii_digit();
     // Accountants show zero as a dash.
     let (Some(first), Some(last)) = (shown.find(is_digit), shown.rfind(is_digit)) else {
@@ -120,7 +126,7 @@ fn shows(shown: &str, scale: f64, stored: f64) -> bool {
     };
     let first = first - usize::from(shown[..first].ends_with(['.', ',']));
     let size = stored.abs();
-    ['.', ','].into_iter().any(|decimal_mark| {
+    decimal_marks.iter().any(|&decimal_mark| {
         let mut number = shown[first..=last].to_owned();
         number.retain(|character| character == decimal_mark || !GROUP_MARKS.contains(&character));
         let number = number.replace(decimal_mark, ".").parse::<f64>();

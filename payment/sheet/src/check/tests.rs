@@ -21,6 +21,19 @@ fn a_format_that_only_decorates_raises_no_doubt() {
     for (number, code, meaning) in [
         (1200.5, r#"_ "¥"* #,##0.00_ ;_ "¥"* \-#,##0.00_ ;_ "¥"* "-"??_ ;_ @_ "#, Quantity),
         (1200.0, r#"0"个""#, Quantity),
+        (1200.0, "0", Quantity),
+        (1200.0, "@", Quantity),
+        (1200.0, "0.00E+00", Quantity),
+        (99_999_999.99, "#,##0.00", Quantity),
+        (1200.5, "¥#,##0.00", Quantity),
+        (1200.5, "￥#,##0.00;￥-#,##0.00", Quantity),
+        (1200.5, r#"\¥#,##0.00_);[Red]\(\¥#,##0.00\)"#, Quantity),
+        (1200.5, r#"_(* #,##0.00_);_(* \(#,##0.00\);_(* "-"??_);_(@_)"#, Quantity),
+        (0.0, r#"_(* #,##0.00_);_(* \(#,##0.00\);_(* "-"??_);_(@_)"#, Quantity),
+        (1200.5, r#"_ [$¥-804]* #,##0.00_ ;_ [$¥-804]* \-#,##0.00_ ;_ [$¥-804]* "-"??_ ;_ @_ "#, Quantity),
+        (1200.0, "[DBNum1][$-804]General", Quantity),
+        (13_800_138_000.0, "000-0000-0000", Meaning::Detail),
+        (0.5, "0.00", Meaning::Detail),
         (0.1 + 0.2, "0.00", Quantity),
         (0.88, "#.##", Quantity),
         (12_000.0, r#"0"."0,"万""#, Quantity),
@@ -48,6 +61,10 @@ fn a_format_that_shows_another_value_is_refused_where_it_chooses_a_payee_or_an_a
         (729_600_000_000.0, r#""9"General"#, User, Refusal, r#"shown as "9729600000000""#),
         (12_345_678.0, "0000000000", Account, Refusal, r#""001…678""#),
         (440_000.0, "0,", Quantity, Refusal, r#"shown as "440", but stored as "440000""#),
+        (1200.0, "0.000,", Quantity, Refusal, r#"shown as "1.200""#),
+        (440_000.0, "#,##0,", Quantity, Refusal, r#"shown as "440""#),
+        (5.0, r#"0"万""#, Quantity, Refusal, "5万"),
+        (12_345_678.0, "0000-0000", User, Refusal, "1234-5678"),
         (0.88, "0", Quantity, Refusal, r#"shown as "1""#),
         (5.0, r#"0"万元""#, Quantity, Refusal, "5万元"),
         (5.0, ";;;", Quantity, Refusal, r#"shown as """#),
@@ -74,4 +91,26 @@ fn no_number_format_makes_the_reader_panic() {
             cell(&formatted(number, &code), Quantity);
         }
     }
+}
+
+#[test]
+fn chinese_numerals_are_compared_by_their_value() {
+    for (shown, stored, agrees) in [
+        ("壹仟贰佰.伍", "1200.5", true),
+        ("十二万零三十元", "120030", true),
+        ("一二〇〇", "1200", true),
+        ("１２００", "1200", true),
+        ("五万元", "5", false),
+        ("一", "0.88", false),
+    ] {
+        let mut amount = Cell::new(0, stored.to_owned(), crate::cell::Form::Number);
+        amount.look.shown = Some(shown.into());
+        assert_eq!(cell(&amount, Quantity).is_none(), agrees, "{shown}");
+    }
+}
+
+#[test]
+fn a_branch_of_a_company_is_no_unit() {
+    assert!(unit("付款单位：分公司").is_none());
+    assert!(unit("金额单位：分 制表：甲").is_some_and(|doubt| doubt.is_refusal()));
 }

@@ -1,10 +1,10 @@
-//! Merged cells: the first cell of a range covers the others, whatever they hold.
+//! Ranges of cells, and merged cells: the first cell of such a range covers the others, whatever they hold.
 
 use std::collections::BTreeMap;
 
 use calamine::Dimensions;
 
-use crate::row::Cell;
+use crate::row::{Cell, position_of};
 
 /// Rows count from 1, and columns from 0.
 #[derive(Clone, Copy)]
@@ -33,6 +33,34 @@ impl Range {
             first_column: first_column as usize,
             last_column: last_column as usize,
         }
+    }
+
+    /// Returns the range around a list of cells and ranges, such as `A2:D9 F2` or `Sheet1.A2:Sheet1.D9`.
+    pub fn around(names: &str) -> Option<Range> {
+        let cells = names.split([' ', ':']).filter_map(|name| position_of(name.rsplit('.').next()?));
+        let ranges = cells.map(|(row, column)| Range {
+            first_row: row,
+            last_row: row,
+            first_column: column,
+            last_column: column,
+        });
+        ranges.map(Some).fold(None, Range::union)
+    }
+
+    /// Returns the range around two others.
+    pub fn union(one: Option<Range>, other: Option<Range>) -> Option<Range> {
+        let (Some(one), Some(other)) = (one, other) else { return one.or(other) };
+        Some(Range {
+            first_row: one.first_row.min(other.first_row),
+            last_row: one.last_row.max(other.last_row),
+            first_column: one.first_column.min(other.first_column),
+            last_column: one.last_column.max(other.last_column),
+        })
+    }
+
+    pub fn contains(self, row: usize, column: usize) -> bool {
+        (self.first_row..=self.last_row).contains(&row)
+            && (self.first_column..=self.last_column).contains(&column)
     }
 }
 

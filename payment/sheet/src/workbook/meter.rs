@@ -13,6 +13,7 @@ use quick_xml::events::{BytesStart, Event};
 use quick_xml::reader::Reader;
 use world::text::grouped;
 
+use super::xlsx::rules::is_strike;
 use super::xml::{attribute, is_on};
 use crate::error::{Fault, ReadError};
 
@@ -37,6 +38,10 @@ pub(super) struct Survey {
     pub has_merged_cells: bool,
     /// True if some text has fonts of its own.
     pub has_runs: bool,
+    /// True if there is a format for a condition.
+    has_rule_format: bool,
+    /// True if such a format may strike through.
+    pub has_striking_rule: bool,
     /// True if a sheet states its size in a form that calamine refuses.
     pub has_odd_dimension: bool,
     /// True if the program that wrote the workbook left its formulas for a spreadsheet to calculate.
@@ -141,7 +146,7 @@ impl Meter {
                 self.rows += 1;
                 self.row_bytes
             }
-            "si" => SMALL_RECORD_BYTES,
+            "si" | "dxf" => SMALL_RECORD_BYTES,
             "mergeCell" => 2 * SMALL_RECORD_BYTES,
             "cellXfs" => {
                 part.has_cell_styles = true;
@@ -171,6 +176,8 @@ impl Survey {
         match element.local_name().as_ref() {
             "mergeCell" => self.has_merged_cells = true,
             "rPr" => self.has_runs = true,
+            "dxf" => self.has_rule_format = true,
+            "strike" => self.has_striking_rule |= self.has_rule_format && is_strike(element),
             "dimension" => {
                 self.has_odd_dimension |= !attribute(element, "ref").is_some_and(|range| is_range(&range));
             }

@@ -45,6 +45,8 @@ struct Document {
     sheet: HeldTab,
     columns: Vec<Columns>,
     rows_before: usize,
+    /// The cells of the open group of conditional formats.
+    rule_range: Option<Range>,
     row: OpenRow,
     cell: OpenCell,
 }
@@ -128,6 +130,7 @@ impl Document {
             self.aside_depth += 1;
             return Ok(());
         }
+        self.add_rule(name, element)?;
         let text_of = |key: &str| attribute(element, key).unwrap_or_default();
         let count_of = |key: &str| text_of(key).parse::<u32>().unwrap_or(1) as usize;
         let is_hidden = || ["collapse", "filter"].contains(&text_of("visibility").as_str());
@@ -179,6 +182,35 @@ impl Document {
                 self.hold(bytes)?;
             }
         }
+        Ok(())
+    }
+
+    /// Notes the cells that a conditional format can strike through. The standard puts it into their style, and
+    /// LibreOffice also behind the sheet.
+    fn add_rule(&mut self, name: &str, element: &BytesStart<'_>) -> Result<(), ReadError> {
+        let has_rule =
+            |key: &str| attribute(element, key).is_some_and(|style| self.styles.has_striking_rule(&style));
+        let columns_from = |first_column: usize, first_row: usize, rows: usize| {
+            let last_column = first_column + repeats(element, "number-columns-repeated")? - 1;
+            let last_row = (first_row - 1).saturating_add(rows);
+            Ok::<_, ReadError>(Some(Range { first_row, last_row, first_column, last_column }))
+        };
+        let range = match name {
+            "conditional-format" => {
+                self.rule_range =
+                    attribute(element, "target-range-address").and_then(|cells| Range::around(&cells));
+                None
+            }
+            "condition" if self.styles.is_applied_struck(element) => self.rule_range,
+            "table-column" if has_rule("default-cell-style-name") => {
+                columns_from(self.columns.last().map_or(0, |before| before.end), 1, usize::MAX)?
+            }
+            "table-cell" if has_rule("style-name") => {
+                columns_from(self.row.columns, self.rows_before + 1, self.row.repeats)?
+            }
+            _ => None,
+        };
+        self.sheet.ruled = Range::union(self.sheet.ruled, range);
         Ok(())
     }
 
@@ -240,6 +272,7 @@ impl Document {
         // Programs that do not format write no paragraph at all.
         if !is_cut && !cell.shown.is_empty() {
             show(&mut model, &cell.shown);
+            model.look.has_local_marks = model.look.shown.is_some();
         }
         model.look.is_row_hidden = self.row.is_hidden;
         self.hold(memory_of(&model).saturating_mul(cell.repeats as u64))?;

@@ -24,8 +24,9 @@ const CODE_CHARACTERS_MAX: usize = 255;
 const PATTERNS_MAX: usize = 2_048;
 const GENERAL: &str = "General";
 const GENERAL_DIGITS: &str = "0.########";
-/// Built-in formats that show the currency of the reader's locale.
-const LOCAL_CURRENCIES: [u32; 6] = [5, 6, 7, 8, 42, 44];
+/// Built-in formats that show the currency of the reader's locale, without and with decimals.
+const WHOLE_CURRENCIES: [u32; 3] = [5, 6, 42];
+const DECIMAL_CURRENCIES: [u32; 3] = [7, 8, 44];
 /// Built-in formats of Chinese locales, which files do not define.
 const CHINESE_DATES: [u32; 13] = [27, 28, 29, 30, 31, 36, 50, 51, 52, 53, 54, 57, 58];
 const CHINESE_TIMES: [u32; 6] = [32, 33, 34, 35, 55, 56];
@@ -65,7 +66,8 @@ impl Patterns {
     /// Returns the format with this id and, if the file defines it, this code. `None` if it shows values as they are.
     pub fn get(&mut self, id: u32, code: Option<&str>) -> Result<Option<Rc<Pattern>>, ReadError> {
         let code = match code.filter(|code| !code.eq_ignore_ascii_case(GENERAL)) {
-            _ if LOCAL_CURRENCIES.contains(&id) => GENERAL,
+            _ if WHOLE_CURRENCIES.contains(&id) => "#,##0",
+            _ if DECIMAL_CURRENCIES.contains(&id) => "#,##0.00",
             Some(code) => code,
             None if CHINESE_DATES.contains(&id) => "yyyy/m/d",
             None if CHINESE_TIMES.contains(&id) => "h:mm:ss",

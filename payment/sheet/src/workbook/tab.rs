@@ -27,6 +27,8 @@ pub(super) struct HeldTab {
     /// The cells that hold something, in order, each with the number of its row.
     pub cells: Vec<(usize, Cell)>,
     pub merged: Vec<Range>,
+    /// The range around the cells that a conditional format can strike through.
+    pub ruled: Option<Range>,
 }
 
 impl Tab {

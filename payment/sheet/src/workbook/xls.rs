@@ -51,7 +51,7 @@ fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch),
         let cells = cells(&mut xls, &tab.name, &looks).map_err(refusal)?;
         let merged =
             xls.merge_cells_by_sheet_name(&tab.name).map_err(refusal)?.iter().map(Range::of).collect();
-        tabs.push(HeldTab { tab, cells, merged });
+        tabs.push(HeldTab { tab, cells, merged, ruled: looks.ruled });
     }
     let epoch = if xls.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 };
     Ok((tabs, epoch))

@@ -2,6 +2,7 @@
 
 mod dimension;
 mod marks;
+pub(super) mod rules;
 
 use std::borrow::Cow;
 use std::io::{BufReader, Cursor};
@@ -26,6 +27,8 @@ pub(super) struct Streamed<'a> {
     survey: Survey,
     /// Empty if no text has fonts of its own.
     shared_runs: Vec<Runs>,
+    /// Empty if no conditional format strikes through.
+    striking_formats: Vec<bool>,
     patterns: Patterns,
 }
 
@@ -41,7 +44,14 @@ impl<'a> Streamed<'a> {
             Some(index) => marks::shared_runs(BufReader::new(archive.by_index(index).map_err(unreadable)?))?,
             None => Vec::new(),
         };
-        Ok(Streamed { xlsx, archive, survey, shared_runs, patterns: Patterns::default() })
+        let striking_formats =
+            match xml::index_of(&mut archive, "styles.xml").filter(|_| survey.has_striking_rule) {
+                Some(index) => {
+                    rules::striking_formats(BufReader::new(archive.by_index(index).map_err(unreadable)?))?
+                }
+                None => Vec::new(),
+            };
+        Ok(Streamed { xlsx, archive, survey, shared_runs, striking_formats, patterns: Patterns::default() })
     }
 
     pub fn epoch(&self) -> Epoch {
@@ -78,6 +88,16 @@ impl<'a> Streamed<'a> {
             Ok(None)
         };
         Ok(std::iter::from_fn(move || next().transpose()))
+    }
+
+    /// Returns the range around the cells that a conditional format can strike through.
+    pub fn ruled(&mut self, tab: &str) -> Result<Option<Range>, ReadError> {
+        if !self.survey.has_striking_rule {
+            return Ok(None);
+        }
+        let index = part_of(&mut self.archive, tab).ok_or_else(|| unreadable("a sheet is missing"))?;
+        let part = self.archive.by_index(index).map_err(unreadable)?;
+        rules::struck_range(BufReader::new(part), &self.striking_formats)
     }
 
     pub fn merged(&mut self, name: &str) -> Result<Vec<Range>, ReadError> {

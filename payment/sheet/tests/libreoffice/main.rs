@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use jiff::tz::TimeZone;
+use rust_xlsxwriter::{ConditionalFormatFormula, Format};
 use sheet::check::{self, Meaning};
 use sheet::grid::Grid;
 use sheet::number::{self, Notation};
@@ -169,4 +170,28 @@ fn every_difference_from_what_libreoffice_shows_is_a_refusal_or_a_warning() {
     let step = failures.len().div_ceil(FAILURES_SHOWN_MAX).max(1);
     let sample: Vec<&str> = failures.iter().step_by(step).map(String::as_str).collect();
     assert!(failures.is_empty(), "{} cells, among them:\n{}", failures.len(), sample.join("\n"));
+}
+
+#[test]
+#[ignore = "long: LibreOffice converts a workbook to three formats"]
+fn a_rule_that_strikes_and_chinese_numerals_are_read_as_libreoffice_saves_them() {
+    let temporary = tempfile::tempdir().expect("a folder");
+    let written = [temporary.path().join("rules.xlsx")];
+    let mut workbook = rust_xlsxwriter::Workbook::new();
+    let sheet = workbook.add_worksheet().set_column_width(0, 40).expect("a column");
+    let numerals = Format::new().set_num_format("[DBNum2][$-804]General");
+    for (row, format) in (0..).zip([Format::new().set_bold(), Format::new().set_font_strikethrough()]) {
+        let rule = ConditionalFormatFormula::new().set_rule("=$B$1=1").set_format(format);
+        sheet.write_with_format(row, 0, 120_030.5, &numerals).expect("written");
+        sheet.add_conditional_format(row, 0, row, 0, &rule).expect("a rule");
+    }
+    workbook.save(&written[0]).expect("saved");
+    for format in ["xlsx", "xls", "ods"] {
+        let saved = convert(temporary.path(), &written, format, format).join(format!("rules.{format}"));
+        let grid = Grid::open(fs::read(saved).expect("converted")).expect("a workbook");
+        let mut rows = Vec::new();
+        let mut see = |row: &Row| rows.push((row.yuan(0), row.cells[0].look.has_striking_rule));
+        grid.read(Purpose::Record, &|_| false, &mut see).expect("read");
+        assert_eq!(rows, [(Ok(Some(12_003_050)), false), (Ok(Some(12_003_050)), true)], "{format}");
+    }
 }

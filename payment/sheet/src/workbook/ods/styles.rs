@@ -9,6 +9,8 @@ use crate::workbook::xml::attribute;
 
 /// Styles that are followed from a style to its ancestors. A file may hold a cycle.
 const GENERATIONS_MAX: usize = 32;
+/// Tables of [`Styles`] that may hold the name of a style.
+const TABLES: u64 = 5;
 const FAMILIES: [&str; 4] = ["table-cell", "text", "table", ""];
 
 #[derive(Default)]
@@ -18,6 +20,10 @@ pub(super) struct Styles {
     parents: BTreeMap<String, String>,
     struck: BTreeMap<String, bool>,
     hidden: BTreeSet<String>,
+    /// The styles that a condition can change into one that is struck through.
+    ruled: BTreeSet<String>,
+    /// The styles by the names that a person sees.
+    by_label: BTreeMap<String, String>,
 }
 
 impl Styles {
@@ -28,14 +34,18 @@ impl Styles {
             ("style", _) if FAMILIES.contains(&text_of("family").as_str()) => {
                 let name = text_of("name");
                 let parent = text_of("parent-style-name");
-                // Each of the three tables may hold the name.
-                let bytes = 3 * (CELL_BYTES + name.len() as u64) + parent.len() as u64;
+                let label = text_of("display-name");
+                let bytes = TABLES * (CELL_BYTES + name.len() as u64) + (parent.len() + label.len()) as u64;
+                self.by_label.insert(label, name.clone());
                 self.parents.insert(name.clone(), parent);
                 self.open = Some(name);
                 return bytes;
             }
             ("table-properties", Some(name)) if text_of("display") == "false" => {
                 self.hidden.insert(name.clone());
+            }
+            ("map", Some(name)) if self.is_applied_struck(element) => {
+                self.ruled.insert(name.clone());
             }
             ("text-properties", Some(name)) => {
                 // LibreOffice writes only the type for a part of a text.
@@ -56,6 +66,16 @@ impl Styles {
 
     pub fn is_hidden(&self, style: &str) -> bool {
         self.hidden.contains(style)
+    }
+
+    pub fn has_striking_rule(&self, style: &str) -> bool {
+        self.ruled.contains(style)
+    }
+
+    /// Returns true for a condition that applies a style which is struck through.
+    pub fn is_applied_struck(&self, condition: &BytesStart<'_>) -> bool {
+        let Some(style) = attribute(condition, "apply-style-name") else { return false };
+        self.is_struck(self.by_label.get(&style).unwrap_or(&style)) == Some(true)
     }
 
     /// Returns `None` if neither the style nor an ancestor says.

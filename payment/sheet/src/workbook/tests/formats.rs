@@ -194,3 +194,23 @@ fn a_unit_in_a_number_format_is_seen() {
         assert!(looks(&mut workbook)[1].shown.as_ref().is_some_and(|shown| shown.starts_with("1万")));
     }
 }
+
+#[test]
+fn a_conditional_format_that_strikes_marks_its_cells() {
+    let row = |style: &str| format!(r#"<table-row><table-cell {style}><p>a</p></table-cell></table-row>"#);
+    let in_style = r#"<style name="rule"><map apply-style-name="gone"/></style>"#;
+    let behind = r#"<conditional-format target-range-address="'s 1'.A2:'s 1'.D9"><condition apply-style-name="gone"/></conditional-format>"#;
+    let mut font = [0; 118];
+    font[68] = 0x80;
+    let group = record(0x01b0, &[1, 0, 1, 8, 0, 3], &[]);
+    let rule = record(0x01b1, &[2, 0, 0, 0, 0x0400, 0], &font);
+    for bytes in [
+        ods(&[in_style, &row(""), &row(r#"style-name="rule""#)].concat()),
+        ods(&[&row(""), &row(""), behind].concat()),
+        xls(["a", "b"], &[shared_text_cell(0), shared_text_cell(1), group, rule]),
+    ] {
+        let marks: Vec<bool> =
+            looks(&mut open(&bytes).unwrap()).iter().map(|look| look.has_striking_rule).collect();
+        assert_eq!(marks, [false, true]);
+    }
+}

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::look::Runs;
 use crate::row::Cell;
+use crate::workbook::merged::Range;
 use crate::workbook::pattern::{Patterns, SHOWN_BYTES_MAX, Style};
 use crate::workbook::tab::CELL_BYTES;
 
@@ -25,6 +26,8 @@ const STYLE: u16 = 0x00e0;
 const MERGED_RANGES: u16 = 0x00e5;
 const SHARED_TEXTS: u16 = 0x00fc;
 const SHARED_TEXT_CELL: u16 = 0x00fd;
+const RULE_GROUP: u16 = 0x01b0;
+const RULE: u16 = 0x01b1;
 const NUMBER: u16 = 0x0203;
 const TEXT_CELL: u16 = 0x0204;
 const ROW: u16 = 0x0208;
@@ -54,6 +57,19 @@ const IS_COLUMN_HIDDEN: usize = 0x01;
 /// No font has this number, so the later ones are off by one.
 const SKIPPED_FONT: usize = 4;
 
+const RULE_RANGE_AT: usize = 4;
+const RULE_FLAGS_AT: usize = 6;
+const RULE_PATTERN_FLAGS_AT: usize = 10;
+const RULE_PATTERN_AT: usize = 12;
+const RULE_HAS_PATTERN: usize = 1 << 25;
+const RULE_HAS_FONT: usize = 1 << 26;
+/// The number format of a rule is a code that begins with its size, not an id.
+const RULE_HAS_CODE: usize = 0x01;
+const RULE_FONT_STYLE_AT: usize = 68;
+/// Position of the flags for the parts of that style which the rule leaves as they are.
+const RULE_FONT_KEPT_AT: usize = 88;
+const RULE_IS_STRUCK: usize = 0x80;
+
 /// Bytes of the two counts before the shared texts.
 const COUNTS_BYTES: usize = 8;
 const IS_WIDE: usize = 0x01;
@@ -76,6 +92,8 @@ pub(super) struct Looks {
     hidden_columns: BTreeSet<usize>,
     /// The cells that are not plain, by row and column.
     styled: BTreeMap<(usize, usize), (Style, Runs)>,
+    /// The range around the cells that a conditional format can strike through.
+    pub ruled: Option<Range>,
 }
 
 #[derive(Clone, Copy)]
@@ -136,6 +154,27 @@ fn number<T>(data: &[u8], at: usize) -> usize {
 
 fn is_struck(fonts: &[bool], font: usize) -> bool {
     fonts.get(font - usize::from(font > SKIPPED_FONT)) == Some(&true)
+}
+
+/// Returns the range around the cells of a group of conditional formats.
+fn range_of_rules(data: &[u8]) -> Range {
+    let bound = |index: usize| number::<u16>(data, RULE_RANGE_AT + index * size_of::<u16>());
+    Range { first_row: bound(0) + 1, last_row: bound(1) + 1, first_column: bound(2), last_column: bound(3) }
+}
+
+/// Returns true for the record of a conditional format that strikes through.
+fn is_striking_rule(data: &[u8]) -> bool {
+    let flags = number::<u32>(data, RULE_FLAGS_AT);
+    let has_code = number::<u16>(data, RULE_PATTERN_FLAGS_AT) & RULE_HAS_CODE != 0;
+    let pattern_bytes = match flags & RULE_HAS_PATTERN {
+        0 => 0,
+        _ if has_code => number::<u16>(data, RULE_PATTERN_AT),
+        _ => size_of::<u16>(),
+    };
+    let font = RULE_PATTERN_AT + pattern_bytes;
+    let style = number::<u32>(data, font + RULE_FONT_STYLE_AT);
+    let kept = number::<u32>(data, font + RULE_FONT_KEPT_AT);
+    flags & RULE_HAS_FONT != 0 && style & !kept & RULE_IS_STRUCK != 0
 }
 
 /// Reads the record of a number format, and returns its code.
@@ -201,6 +240,7 @@ impl Globals {
 
     fn survey_sheet(&self, sheet: &[u8], room: &mut u64) -> Result<Looks, Flaw> {
         let mut looks = Looks::default();
+        let mut rule_range = None;
         let mut formulas = 0;
         let mut longest_shared_formula = 0;
         // A chart has a beginning and an end of its own.
@@ -219,6 +259,8 @@ impl Globals {
                 ROW if number::<u16>(data, ROW_FLAGS_AT) & IS_ROW_HIDDEN != 0 => {
                     looks.hidden_rows.insert(row);
                 }
+                RULE_GROUP => rule_range = Some(range_of_rules(data)),
+                RULE if is_striking_rule(data) => looks.ruled = Range::union(looks.ruled, rule_range),
                 COLUMNS => looks.add_columns(data),
                 SHARED_TEXT_CELL => {
                     let text = self.texts.get(number::<u32>(data, TEXT_INDEX_AT)).ok_or(Flaw::Damaged)?;

@@ -7,6 +7,7 @@ use std::io::BufRead;
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::reader::Reader;
 
+use super::rules::is_strike;
 use crate::error::ReadError;
 use crate::look::Runs;
 use crate::workbook::archive::unreadable;
@@ -118,7 +119,7 @@ fn content<R: BufRead>(
         match reader.read_event_into(buffer).map_err(unreadable)? {
             Event::Start(element) => match element.local_name().as_ref() {
                 "rPr" => is_struck = Some(false),
-                "strike" => is_struck = Some(attribute(&element, "val").is_none() || is_on(&element, "val")),
+                "strike" => is_struck = Some(is_strike(&element)),
                 "rPh" => is_in_phonetics = true,
                 "t" => is_in_text = !is_in_phonetics,
                 "v" => is_in_value = true,
