@@ -20,6 +20,7 @@
 
 pub(crate) mod agendas;
 mod direct;
+pub(crate) mod start;
 
 use std::collections::BTreeMap;
 

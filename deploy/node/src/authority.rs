@@ -11,4 +11,4 @@ mod overtaken;
 pub(crate) mod people;
 pub(crate) mod proposal;
 pub(crate) mod rights;
-pub(crate) mod start;
+mod start;

@@ -34,7 +34,6 @@ use self::cover::Attempt;
 use crate::approvals::{self, DELAY_REMARK, Deed, DeedEnd, Next, Permit, RequestContext};
 use crate::authority::deeds::{Judge, event_sentence};
 use crate::authority::proposal::Proposal;
-use crate::authority::start;
 use crate::payouts::rules::Asker;
 use crate::span::check_span;
 
@@ -145,7 +144,7 @@ impl Judge<'_> {
         if let Some(start_ms) = start
             && let Some(build) = proposal.build(self.kv).await?
         {
-            start::record(self.kv, build, start_ms).await?;
+            approvals::start::record(self.kv, build, start_ms).await?;
         }
         Ok(permit)
     }

@@ -37,7 +37,7 @@ use world::disk::Disk;
 use world::subject::NodeRole;
 
 use super::command::{self, DROPPED_MAX, Step};
-use crate::authority::start;
+use crate::approvals::start;
 use crate::files::store::TicketStore;
 
 const FILE_NAME: &str = "deleted.json";
