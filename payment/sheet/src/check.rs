@@ -149,7 +149,7 @@ pub(crate) fn second_value() -> Fault {
 }
 
 /// Returns the doubt about a sheet whose name takes it out.
-pub(crate) fn cancelled_sheet(name: &str) -> Option<Fault> {
+pub fn cancelled_sheet(name: &str) -> Option<Fault> {
     let shown = quoted(name);
     (remarks::only_cancels(name) || name.contains("作废")).then(|| {
         Fault::new(format!("the sheet is named {shown}, but it counts"), "hide, delete or rename the sheet")

@@ -42,8 +42,11 @@ pub(super) fn of_title(sheet: &Sheet, row: &Row, findings: &mut Findings) -> boo
     is_refused
 }
 
-/// Reports a unit in the name of a sheet that holds amounts.
+/// Reports a unit or a cancellation in the name of a sheet that holds amounts.
 pub(super) fn of_name(sheet: &Sheet, findings: &mut Findings) {
+    if let Some(fault) = sheet.name.as_deref().and_then(check::cancelled_sheet) {
+        findings.warn(Place::line(1), fault);
+    }
     if let Some(doubt) = sheet.name.as_deref().and_then(check::unit_of_sheet) {
         findings.doubt(Place::line(1), doubt);
     }

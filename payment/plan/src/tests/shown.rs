@@ -1,7 +1,7 @@
 //! Timetables, settings and texts in which a person sees something else than a program would.
 
 use encoding_rs::GBK;
-use rust_xlsxwriter::{Format, Formula, Worksheet, XlsxError};
+use rust_xlsxwriter::{ConditionalFormatFormula, Format, Formula, Worksheet, XlsxError};
 
 use super::SCRIPT;
 use super::spreadsheets::{CLEAN, refused, warned};
@@ -116,4 +116,25 @@ fn full_width_commas_in_a_script_are_one_finding() {
     let errors = parse(("b", CLEAN.into()), ("s", script.into())).map(drop).unwrap_err();
     assert_eq!(errors.0.len(), 1, "{errors}");
     assert!(errors.to_string().contains("'，' is a full-width character (likewise line"), "{errors}");
+}
+
+#[test]
+fn a_rule_that_can_strike_slots_through_gets_one_warning() {
+    let struck = Format::new().set_font_strikethrough();
+    let rule = ConditionalFormatFormula::new().set_rule("=$E2=1").set_format(struck);
+    let warnings =
+        read(|sheet| sheet.add_conditional_format(1, 0, 9, END, &rule), unchanged).unwrap().warnings;
+    assert!(
+        matches!(&warnings[..], [only] if only.to_string().contains("a conditional format")),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn a_sheet_that_is_named_as_cancelled_gets_a_warning() {
+    let warnings = read(unchanged, |sheet| sheet.set_name("活动（作废）")).unwrap().warnings;
+    assert!(
+        matches!(&warnings[..], [only] if only.to_string().contains("the sheet is named")),
+        "{warnings:?}"
+    );
 }

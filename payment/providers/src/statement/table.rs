@@ -9,6 +9,7 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use payment::payout::id::ORDER_ID_PREFIX;
 use payment::reconcile::statement::{Line, Place, Reference};
+use sheet::check;
 use sheet::delimited::{self, Cleaning, Dialect};
 use ticket::money::Fen;
 use world::UnixMs;
@@ -95,13 +96,16 @@ impl Row {
         self.cells.cell(column).map(|cell| bare(&cell.text)).unwrap_or_default()
     }
 
-    /// Finds a column in a row of headings. A unit may follow its name.
+    /// Finds a column in a row of headings. A unit may follow its name, but no other than yuan.
     pub fn column(&self, name: &str) -> Result<usize, StatementError> {
-        let found = self
-            .cells
-            .texts()
-            .find_map(|(column, heading)| bare(heading).starts_with(name).then_some(column));
-        found.ok_or_else(|| self.error(format!("the column {name} is missing: {AS_DOWNLOADED}")))
+        let Some((column, heading)) = self.cells.texts().find(|(_, heading)| bare(heading).starts_with(name))
+        else {
+            return Err(self.error(format!("the column {name} is missing: {AS_DOWNLOADED}")));
+        };
+        match check::unit(heading) {
+            Some(_) => Err(self.invalid(heading, "a column in yuan")),
+            None => Ok(column),
+        }
     }
 
     pub fn error(&self, problem: impl Display) -> StatementError {

@@ -161,3 +161,11 @@ fn wechat_pays_own_number_is_given_for_all_but_fees() {
     read(&Arc::from("bill.csv"), &wechat(), &mut |_, number| numbers.push(number.to_owned())).unwrap();
     assert_eq!(numbers, ["17954", "13300", "", "13300"]);
 }
+
+#[test]
+fn a_column_in_another_unit_is_refused() {
+    for text in [wechat().replace("收支金额(元)", "收支金额(分)"), alipay().replace("（-元）", "（-万元）")]
+    {
+        assert!(lines(&text).expect_err("another unit").contains("is not a column in yuan"));
+    }
+}

@@ -8,6 +8,7 @@ const DIGITS: [&str; 10] =
 const PLACES: [(&str, u64); 3] = [("十拾", 10), ("百佰", 100), ("千仟", 1_000)];
 /// Signs that multiply the group of digits before them.
 const GROUPS: [(&str, u64); 2] = [("万萬", 10_000), ("亿億", 100_000_000)];
+const DECIMAL_MARKS: [char; 3] = ['.', '点', '點'];
 const RADIX: u32 = 10;
 
 fn digit(character: char) -> Option<u64> {
@@ -26,7 +27,7 @@ pub(super) fn in_digits(shown: &str) -> Option<String> {
     }
     let number: String = shown.trim_end_matches(['元', '圆', '整', '个']).chars().map(narrow).collect();
     let number = number.replace(['¥', ','], "");
-    let (whole, decimals) = number.split_once('.').unwrap_or((&number, ""));
+    let (whole, decimals) = number.split_once(DECIMAL_MARKS).unwrap_or((&number, ""));
     let decimals: Option<String> = decimals.chars().map(|sign| Some(digit(sign)?.to_string())).collect();
     Some(format!("{}.{}", whole_number(whole)?, decimals?))
 }

@@ -99,6 +99,7 @@ fn chinese_numerals_are_compared_by_their_value() {
         ("壹仟贰佰.伍", "1200.5", true),
         ("十二万零三十元", "120030", true),
         ("一二〇〇", "1200", true),
+        ("壹拾贰万零叁拾点伍", "120030.5", true),
         ("１２００", "1200", true),
         ("五万元", "5", false),
         ("一", "0.88", false),
@@ -113,4 +114,11 @@ fn chinese_numerals_are_compared_by_their_value() {
 fn a_branch_of_a_company_is_no_unit() {
     assert!(unit("付款单位：分公司").is_none());
     assert!(unit("金额单位：分 制表：甲").is_some_and(|doubt| doubt.is_refusal()));
+}
+
+#[test]
+fn a_format_that_cannot_be_rendered_is_refused() {
+    for code in ["万[x]general", "ss.0000000000000"] {
+        assert!(cell(&formatted(7.0, code), Quantity).is_some_and(|doubt| doubt.is_refusal()), "{code}");
+    }
 }

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use ssfmt::ast::FormatPart;
-use ssfmt::{FormatOptions, NumberFormat};
+use ssfmt::ast::{DatePart, FormatPart};
+use ssfmt::{DateSystem, FormatOptions, NumberFormat};
 
 use super::meter::too_large;
 use super::tab::days;
+use crate::date::Epoch;
 use crate::error::ReadError;
 use crate::look::Runs;
 use crate::row::{Cell, Form};
@@ -22,6 +23,8 @@ pub(super) const SHOWN_BYTES_MAX: usize = 96;
 const CODE_CHARACTERS_MAX: usize = 255;
 /// Different formats in a workbook. Excel allows about 250.
 const PATTERNS_MAX: usize = 2_048;
+/// Decimals of a second in a format, as in Excel. ssfmt overflows at ten.
+const SECOND_DECIMALS_MAX: u8 = 3;
 const GENERAL: &str = "General";
 const GENERAL_DIGITS: &str = "0.########";
 /// Built-in formats that show the currency of the reader's locale, without and with decimals.
@@ -39,11 +42,15 @@ pub(super) struct Pattern {
     format: Option<NumberFormat>,
     /// The format for whole numbers, if it is another.
     whole_format: Option<NumberFormat>,
+    options: FormatOptions,
 }
 
 /// The formats of a workbook, each parsed once.
 #[derive(Default)]
-pub(super) struct Patterns(BTreeMap<String, Rc<Pattern>>);
+pub(super) struct Patterns {
+    by_code: BTreeMap<String, Rc<Pattern>>,
+    options: FormatOptions,
+}
 
 /// What a cell's style does to its look.
 #[derive(Clone, Default)]
@@ -63,6 +70,17 @@ impl Style {
 }
 
 impl Patterns {
+    pub fn new(epoch: Epoch) -> Patterns {
+        let date_system = match epoch {
+            Epoch::Year1900 => DateSystem::Date1900,
+            Epoch::Year1904 => DateSystem::Date1904,
+        };
+        Patterns {
+            by_code: BTreeMap::new(),
+            options: FormatOptions { date_system, ..FormatOptions::default() },
+        }
+    }
+
     /// Returns the format with this id and, if the file defines it, this code. `None` if it shows values as they are.
     pub fn get(&mut self, id: u32, code: Option<&str>) -> Result<Option<Rc<Pattern>>, ReadError> {
         let code = match code.filter(|code| !code.eq_ignore_ascii_case(GENERAL)) {
@@ -76,28 +94,25 @@ impl Patterns {
         if [GENERAL, "@", ""].contains(&code) {
             return Ok(None);
         }
-        if let Some(known) = self.0.get(code) {
+        if let Some(known) = self.by_code.get(code) {
             return Ok(Some(Rc::clone(known)));
         }
-        if self.0.len() == PATTERNS_MAX {
+        if self.by_code.len() == PATTERNS_MAX {
             return Err(too_large(format!("the workbook has more than {PATTERNS_MAX} number formats")));
         }
-        let pattern = Rc::new(Pattern::new(code));
-        self.0.insert(code.to_owned(), Rc::clone(&pattern));
+        let pattern = Rc::new(Pattern::new(code, self.options.clone()));
+        self.by_code.insert(code.to_owned(), Rc::clone(&pattern));
         Ok(Some(pattern))
     }
 }
 
 impl Pattern {
-    fn new(code: &str) -> Pattern {
+    fn new(code: &str, options: FormatOptions) -> Pattern {
         let is_short = code.chars().count() <= CODE_CHARACTERS_MAX;
         // ssfmt drops or misplaces the number of a `General` beside other parts, so it gets digits instead.
-        let parse = |general: &str| {
-            let code = is_short.then(|| code.replace(GENERAL, general))?;
-            catch_unwind(|| NumberFormat::parse(&code).ok()).ok()?
-        };
+        let parse = |general: &str| parsed(&is_short.then(|| code.replace(GENERAL, general))?);
         let whole_format = code.contains(GENERAL).then(|| parse("0")).flatten();
-        Pattern { code: kept(code).to_owned(), format: parse(GENERAL_DIGITS), whole_format }
+        Pattern { code: kept(code).to_owned(), format: parse(GENERAL_DIGITS), whole_format, options }
     }
 
     fn apply(&self, cell: &mut Cell, is_calculated: bool) {
@@ -132,8 +147,8 @@ impl Pattern {
         if format.is_date_format() && before_date.any(|part| matches!(part, FormatPart::Digit(_))) {
             return None;
         }
-        // ssfmt overflows on some formats with very many digits.
-        let render = AssertUnwindSafe(|| format.try_format(number, &FormatOptions::default()).ok());
+        // `parsed` keeps out the formats at which ssfmt is known to panic; there may be more.
+        let render = AssertUnwindSafe(|| format.try_format(number, &self.options).ok());
         Some(catch_unwind(render).ok().flatten().unwrap_or_else(|| self.code.clone()))
     }
 
@@ -152,6 +167,18 @@ impl Pattern {
         });
         Some(pieces.collect::<String>()).filter(|shown| words::trimmed(shown) != words::trimmed(kept(text)))
     }
+}
+
+/// Parses a format, unless ssfmt would panic at it.
+fn parsed(code: &str) -> Option<NumberFormat> {
+    // ssfmt takes the first byte of such a code for a bracket.
+    if !code.is_char_boundary(1) && code.trim_end().to_ascii_lowercase().ends_with("general") {
+        return None;
+    }
+    let format = catch_unwind(|| NumberFormat::parse(code).ok()).ok()??;
+    let is_too_fine = |part: &FormatPart| matches!(part, FormatPart::DatePart(DatePart::SubSecond(decimals)) if *decimals > SECOND_DECIMALS_MAX);
+    let is_renderable = !format.sections().iter().flat_map(|section| &section.parts).any(is_too_fine);
+    is_renderable.then_some(format)
 }
 
 /// Notes the text that a cell shows, unless it is the cell's value.

@@ -51,11 +51,12 @@ impl<'a> Streamed<'a> {
                 }
                 None => Vec::new(),
             };
-        Ok(Streamed { xlsx, archive, survey, shared_runs, striking_formats, patterns: Patterns::default() })
+        let patterns = Patterns::new(epoch_of(&xlsx));
+        Ok(Streamed { xlsx, archive, survey, shared_runs, striking_formats, patterns })
     }
 
     pub fn epoch(&self) -> Epoch {
-        if self.xlsx.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 }
+        epoch_of(&self.xlsx)
     }
 
     pub fn tabs(&self) -> Vec<Tab> {
@@ -106,6 +107,10 @@ impl<'a> Streamed<'a> {
         }
         Ok(self.xlsx.merge_cells_by_sheet_name(name).map_err(unreadable)?.iter().map(Range::of).collect())
     }
+}
+
+fn epoch_of(xlsx: &Xlsx<Cursor<Cow<'_, [u8]>>>) -> Epoch {
+    if xlsx.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 }
 }
 
 /// Follows the link from a sheet's name to its part.

@@ -9,6 +9,8 @@ use crate::look::{Look, Strike};
 use crate::row::cell_name;
 use crate::workbook::Workbook;
 
+const BIFF5: u16 = 0x0500;
+
 fn open(bytes: &[u8]) -> Result<Workbook<'_>, String> {
     Workbook::open(bytes, 1 << 20).map_err(|error| error.to_string())
 }
@@ -109,15 +111,19 @@ fn record(kind: u16, numbers: &[u16], bytes: &[u8]) -> Vec<u8> {
 /// Returns a workbook with one shared text in two records, and the sheet `s`. Its styles are plain, struck, and
 /// in 万.
 fn xls(text: [&str; 2], cells: &[Vec<u8>]) -> Vec<u8> {
-    let begin = |part: u16| record(0x0809, &[0x0600, part], &[0; 12]);
+    xls_with(0x0600, record(0x041e, &[164, 2], &[1, b'0', 0, 0x07, 0x4e]), text, cells)
+}
+
+/// Returns such a workbook in this version, with the records of `pattern` for its third style.
+fn xls_with(version: u16, pattern: Vec<u8>, text: [&str; 2], cells: &[Vec<u8>]) -> Vec<u8> {
+    let begin = |part: u16| record(0x0809, &[version, part], &[0; 12]);
     let end = || record(0x000a, &[], &[]);
     let font = |flags: u16| record(0x0031, &[200, flags], &[0; 12]);
     let style = |font: u16| record(0x00e0, &[font], &[0; 18]);
-    let pattern = record(0x041e, &[164, 2], &[1, b'0', 0, 0x07, 0x4e]);
     let styles = [pattern, style(0), style(1), record(0x00e0, &[0, 164], &[0; 16])];
     let [first, second] = text.map(|part| format!("\0{part}").into_bytes());
     let globals = |offset: u16| {
-        let sheet = record(0x0085, &[offset, 0, 0, 1], b"s");
+        let sheet = record(0x0085, &[offset, 0, 0], if version == BIFF5 { b"\x01s" } else { b"\x01\0s" });
         let texts = record(0x00fc, &[1, 0, 1, 0, text.concat().len() as u16], &first);
         let continued = record(0x003c, &[], &second);
         [begin(0x05), font(0), font(0x08), styles.concat(), sheet, texts, continued, end()].concat()
@@ -213,4 +219,26 @@ fn a_conditional_format_that_strikes_marks_its_cells() {
             looks(&mut open(&bytes).unwrap()).iter().map(|look| look.has_striking_rule).collect();
         assert_eq!(marks, [false, true]);
     }
+}
+
+#[test]
+fn an_xls_of_excel_95_shows_its_number_formats() {
+    let amount = record(0x0203, &[0, 0, 2], &0.5_f64.to_le_bytes());
+    let bytes = xls_with(BIFF5, record(0x041e, &[164], b"\x050.00_ "), ["a", "b"], &[amount]);
+    assert_eq!(looks(&mut open(&bytes).unwrap())[0].shown.as_deref(), Some("0.50"));
+}
+
+#[test]
+fn an_xls_that_counts_from_1904_shows_its_own_dates() {
+    let pattern = [record(0x0022, &[1], &[]), record(0x041e, &[164, 8], b"\0yyyy/m/d")].concat();
+    let bytes =
+        xls_with(0x0600, pattern, ["a", "b"], &[record(0x0203, &[0, 0, 2], &44_961_f64.to_le_bytes())]);
+    assert_eq!(looks(&mut open(&bytes).unwrap())[0].shown.as_deref(), Some("2027/2/5"));
+}
+
+#[test]
+fn an_xls_text_that_is_not_shared_may_be_struck_in_part() {
+    let runs = [2, 0, 0, 0, 1, 0, 3, 0, 0, 0];
+    let cell = record(0x00d6, &[0, 0, 0, 6], &[&b"\x00440500"[..], &runs].concat());
+    assert_eq!(looks(&mut open(&xls(["a", "b"], &[cell])).unwrap())[0].strike, Strike::Part);
 }

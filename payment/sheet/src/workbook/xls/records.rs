@@ -1,4 +1,4 @@
-//! Walks the records of an `.xls` workbook (BIFF8) for the looks of its cells, and for the memory that calamine
+//! Walks the records of an `.xls` workbook (BIFF5, BIFF8) for the looks of its cells, and for the memory that calamine
 //! needs: it copies a shared text or formula into every cell that uses it.
 //!
 //! ```text
@@ -9,6 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use encoding_rs::GB18030;
+
+use crate::date::Epoch;
 use crate::look::Runs;
 use crate::row::Cell;
 use crate::workbook::merged::Range;
@@ -17,11 +20,13 @@ use crate::workbook::tab::CELL_BYTES;
 
 const FORMULA: u16 = 0x0006;
 const END: u16 = 0x000a;
+const DATE_SYSTEM: u16 = 0x0022;
 const FONT: u16 = 0x0031;
 const CONTINUE: u16 = 0x003c;
 const COLUMNS: u16 = 0x007d;
 const SHEET: u16 = 0x0085;
 const NUMBERS: u16 = 0x00bd;
+const RICH_TEXT_CELL: u16 = 0x00d6;
 const STYLE: u16 = 0x00e0;
 const MERGED_RANGES: u16 = 0x00e5;
 const SHARED_TEXTS: u16 = 0x00fc;
@@ -36,6 +41,13 @@ const SHORT_NUMBER: u16 = 0x027e;
 const NUMBER_PATTERN: u16 = 0x041e;
 const SHARED_FORMULA: u16 = 0x04bc;
 const BEGIN: u16 = 0x0809;
+
+/// The version of Excel 5 and 95, whose texts are in a code page.
+const BIFF5: usize = 0x0500;
+const BIFF5_PATTERN_AT: usize = 3;
+/// Position of the characters in a cell's own text, or in BIFF8 of their flags.
+const OWN_TEXT_AT: usize = 8;
+const OWN_TEXT_LENGTH_AT: usize = 6;
 
 const HEAD_BYTES: usize = 4;
 const COLUMN_AT: usize = 2;
@@ -105,7 +117,10 @@ struct SharedText {
 /// The records before the first sheet.
 #[derive(Default)]
 struct Globals {
+    is_biff5: bool,
     sheet_offsets: Vec<usize>,
+    /// For each font, whether it is struck through.
+    fonts: Vec<bool>,
     styles: Vec<Style>,
     texts: Vec<SharedText>,
 }
@@ -156,6 +171,18 @@ fn is_struck(fonts: &[bool], font: usize) -> bool {
     fonts.get(font - usize::from(font > SKIPPED_FONT)) == Some(&true)
 }
 
+/// Sums up the runs of a text of this length. Each is its first character and its font.
+fn runs_of(all: &[(usize, usize)], length: usize, fonts: &[bool]) -> Runs {
+    let mut runs = Runs::default();
+    if all.first().is_some_and(|(first, _)| *first > 0) {
+        runs.add(None);
+    }
+    for (_, font) in all.iter().filter(|(first, _)| *first < length) {
+        runs.add(Some(is_struck(fonts, *font)));
+    }
+    runs
+}
+
 /// Returns the range around the cells of a group of conditional formats.
 fn range_of_rules(data: &[u8]) -> Range {
     let bound = |index: usize| number::<u16>(data, RULE_RANGE_AT + index * size_of::<u16>());
@@ -178,7 +205,10 @@ fn is_striking_rule(data: &[u8]) -> bool {
 }
 
 /// Reads the record of a number format, and returns its code.
-fn code_of_pattern(data: &[u8]) -> Option<String> {
+fn code_of_pattern(data: &[u8], is_biff5: bool) -> Option<String> {
+    if is_biff5 {
+        return Some(GB18030.decode(data.get(BIFF5_PATTERN_AT..)?).0.into_owned());
+    }
     let (flags, characters) = data.get(PATTERN_FLAGS_AT..)?.split_first()?;
     let code: Vec<u16> = match usize::from(*flags) & IS_WIDE {
         0 => characters.iter().copied().map(u16::from).collect(),
@@ -191,7 +221,7 @@ fn code_of_pattern(data: &[u8]) -> Option<String> {
 fn styled_cells(kind: u16, data: &[u8]) -> impl Iterator<Item = (usize, usize)> {
     let count = match kind {
         NUMBERS => data.len().saturating_sub(STYLE_AT) / STYLED_NUMBER_BYTES,
-        FORMULA | NUMBER | SHORT_NUMBER | SHARED_TEXT_CELL | TEXT_CELL => 1,
+        FORMULA | NUMBER | SHORT_NUMBER | SHARED_TEXT_CELL | TEXT_CELL | RICH_TEXT_CELL => 1,
         _ => 0,
     };
     let first = number::<u16>(data, COLUMN_AT);
@@ -206,19 +236,20 @@ fn reserve(room: &mut u64, bytes: u64) -> Result<(), Flaw> {
 impl Globals {
     fn read(stream: &[u8], texts_max: usize) -> Option<Globals> {
         let mut globals = Globals::default();
-        let mut struck_fonts = Vec::new();
         let mut codes = BTreeMap::new();
         let mut patterns = Patterns::default();
         let mut records = records(stream).take_while(|(kind, _)| *kind != END).peekable();
         while let Some((kind, data)) = records.next() {
             match kind {
+                BEGIN => globals.is_biff5 = number::<u16>(data, 0) == BIFF5,
+                DATE_SYSTEM if number::<u16>(data, 0) != 0 => patterns = Patterns::new(Epoch::Year1904),
                 SHEET => globals.sheet_offsets.push(number::<u32>(data, 0)),
-                FONT => struck_fonts.push(number::<u16>(data, FONT_FLAGS_AT) & IS_STRUCK != 0),
-                NUMBER_PATTERN => {
-                    codes.extend(code_of_pattern(data).map(|code| (number::<u16>(data, 0), code)))
-                }
+                FONT => globals.fonts.push(number::<u16>(data, FONT_FLAGS_AT) & IS_STRUCK != 0),
+                NUMBER_PATTERN => codes.extend(
+                    code_of_pattern(data, globals.is_biff5).map(|code| (number::<u16>(data, 0), code)),
+                ),
                 STYLE => {
-                    let is_struck = is_struck(&struck_fonts, number::<u16>(data, 0));
+                    let is_struck = is_struck(&globals.fonts, number::<u16>(data, 0));
                     let id = number::<u16>(data, STYLE_PATTERN_AT);
                     let pattern = patterns.get(id as u32, codes.get(&id).map(String::as_str)).ok()?;
                     globals.styles.push(Style { is_struck, pattern });
@@ -230,12 +261,26 @@ impl Globals {
                     let more = std::iter::from_fn(|| Some(records.next_if(|(kind, _)| *kind == CONTINUE)?.1));
                     let mut texts = SharedTexts { data: data.get(COUNTS_BYTES..).unwrap_or_default(), more };
                     globals.texts =
-                        std::iter::from_fn(|| texts.next_text(&struck_fonts)).take(texts_max).collect();
+                        std::iter::from_fn(|| texts.next_text(&globals.fonts)).take(texts_max).collect();
                 }
                 _ => {}
             }
         }
         (globals.sheet_offsets.len() <= SHEETS_MAX && globals.texts.len() < texts_max).then_some(globals)
+    }
+
+    /// Reads the runs behind the text of a cell that does not share it. Their numbers have one byte in BIFF5.
+    fn own_runs(&self, data: &[u8]) -> Runs {
+        let length = number::<u16>(data, OWN_TEXT_LENGTH_AT);
+        let (text_bytes, width) = match number::<u8>(data, OWN_TEXT_AT) & IS_WIDE {
+            _ if self.is_biff5 => (length, size_of::<u8>()),
+            0 => (size_of::<u8>() + length, size_of::<u16>()),
+            _ => (size_of::<u8>() + length * size_of::<u16>(), size_of::<u16>()),
+        };
+        let behind_count = data.get(OWN_TEXT_AT + text_bytes + width..).unwrap_or_default();
+        let read = if self.is_biff5 { number::<u8> } else { number::<u16> };
+        let runs = behind_count.chunks_exact(2 * width).map(|run| (read(run, 0), read(run, width)));
+        runs_of(&runs.collect::<Vec<_>>(), length, &self.fonts)
     }
 
     fn survey_sheet(&self, sheet: &[u8], room: &mut u64) -> Result<Looks, Flaw> {
@@ -261,6 +306,7 @@ impl Globals {
                 }
                 RULE_GROUP => rule_range = Some(range_of_rules(data)),
                 RULE if is_striking_rule(data) => looks.ruled = Range::union(looks.ruled, rule_range),
+                RICH_TEXT_CELL => runs = self.own_runs(data),
                 COLUMNS => looks.add_columns(data),
                 SHARED_TEXT_CELL => {
                     let text = self.texts.get(number::<u32>(data, TEXT_INDEX_AT)).ok_or(Flaw::Damaged)?;
@@ -316,25 +362,10 @@ impl<'a, I: Iterator<Item = &'a [u8]>> SharedTexts<'a, I> {
             self.data = self.more.next()?;
             flags = self.take::<u8>()?;
         }
-        let runs = self.runs(run_count, length, fonts)?;
+        let runs = (0..run_count).map(|_| self.take::<u16>().zip(self.take::<u16>()));
+        let runs = runs_of(&runs.collect::<Option<Vec<_>>>()?, length, fonts);
         self.skip(phonetic_bytes)?;
         Some(SharedText { characters: length, runs })
-    }
-
-    /// Reads the runs of a text: each is its first character and its font.
-    fn runs(&mut self, count: usize, length: usize, fonts: &[bool]) -> Option<Runs> {
-        let mut runs = Runs::default();
-        for run in 0..count {
-            let first = self.take::<u16>()?;
-            let font = self.take::<u16>()?;
-            if run == 0 && first > 0 {
-                runs.add(None);
-            }
-            if first < length {
-                runs.add(Some(is_struck(fonts, font)));
-            }
-        }
-        Some(runs)
     }
 
     fn take<T>(&mut self) -> Option<usize> {
