@@ -111,7 +111,12 @@ fn an_invited_treasurer_declines_and_approves_until_her_token_is_revoked() {
     assert!(wang.decline("金额有误").contains("Launch the event · A trial"));
     wang.expect(".reason", MARKUP);
     wang.expect("[data-figure=budget]", "¥6,000.00 3,000 packets ✓ Checked");
+    wang.expect("[data-figure=largest_win]", "¥4.00 2 packets");
+    wang.expect("[data-part=amounts]", "¥2.00");
+    wang.expect("[data-part=timetable]", "rain");
     wang.expect("[data-part=funding]", MARKUP);
+    assert!(!wang.text("[data-part=funding]").contains("Checked"), "no node sees a deposit");
+    check_page(&mut wang);
     people.types("ada", &activate).expect(7);
     wang.approve();
     people.types("ada", &activate).expect(0);
