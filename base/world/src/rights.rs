@@ -77,7 +77,8 @@ const ROWS: &[Row] = &[
     row(Raft, VOTERS, PEER, &["SnapshotKept", "ReadIndex", "Snapshot", "Meet"]),
 
     row(Peers, VOTERS, "hongbao.kvsvr.v1.ControlHop", &["Forward", "Renew", "TimeToLive", "Leases"]),
-    row(Peers, Certified(&[Opener, Settler, Control, Payer], Some(Operator)), KV, &["BatchGet"]),
+    // A voter looks up when the packets of a treasurer's release were opened.
+    row(Peers, Certified(&[Opener, Settler, Voter, Control, Payer], Some(Operator)), KV, &["BatchGet"]),
     row(Peers, Certified(&[Settler, Control, Payer], Some(Operator)), KV, &["Scan"]),
     row(Peers, Certified(&[Opener, Settler, Control, Payer], Some(Treasurer)), KV, &["Write"]),
     row(Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),

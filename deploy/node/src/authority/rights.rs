@@ -223,8 +223,8 @@ fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
     Ok(())
 }
 
-/// Lets openers and payers read only users' packets and purses: other tables hold large amounts that are not
-/// yet won.
+/// Lets openers, payers and voters read only users' packets and purses: other tables hold large amounts that are
+/// not yet won.
 pub(crate) fn check_read(request: &Extensions, read: &BatchGetRequest) -> Result<(), String> {
     let tables = [ROW, REJECTED, PURSES];
     let is_of_users = read.keys.iter().all(|key| tables.iter().any(|table| key.starts_with(table)));

@@ -1,7 +1,7 @@
 //! The report and the metrics of payouts: each build's money, from the books, and this node's payer.
 //!
 //! Invariant: a figure that cannot be read is absent, never 0. Every control node reports the builds' figures,
-//! because voters may not read the books; rules take the maximum.
+//! because voters may not scan the books; rules take the maximum.
 
 use std::time::Duration;
 

@@ -248,3 +248,12 @@ fn an_opener_reads_packets_that_it_can_name_and_no_other_table() {
     assert!(may(Settler, "fund/1"));
     check_call(Peers, "/hongbao.kvsvr.v1.DataKv/Scan", &node("a1", [Opener])).expect_err("all rows");
 }
+
+#[test]
+fn a_storage_node_reads_the_packets_of_a_release() {
+    let storage_node = node("a2", [Voter]);
+    check_call(Peers, "/hongbao.kvsvr.v1.DataKv/BatchGet", &storage_node).expect("allowed");
+    let mut request = Extensions::new();
+    request.insert(PeerIdentity::known(storage_node));
+    check_read(&request, &BatchGetRequest { group: 0, keys: vec!["row/1".into()] }).expect("allowed");
+}
