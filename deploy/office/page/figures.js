@@ -50,7 +50,7 @@ function value({ name, fen, count, at_ms, span_ms, text }, timezone) {
     text && (CODED.includes(name) ? text.replace(/^\S+/, (code) => sayCode(name, code)) : text),
   ].filter(Boolean).join(' ');
   if (fen === undefined) return [words || say('none')];
-  return [element('b', {}, money(fen)), ` ${words}`];
+  return [element('b', {}, money(fen)), words && ` ${words}`];
 }
 
 /** @param {Figure} figure */

@@ -13,6 +13,10 @@ import { TERMS } from './words.js';
 
 /** Fields of a batch whose values can be codes. */
 const CODED = ['account', 'split', 'funded_on', 'kind'];
+/** An amount is marked as a whole, so that 1,200 does not read as 200. */
+const NUMBER_OR_CHARACTER = /\d+(?:[.,]\d+)*|[^]/gu;
+/** In an account, one changed digit among twenty has to stand out. */
+const CHARACTER = /[^]/gu;
 
 const fromPlan = () => badge('plain', say('source.plan'));
 const omitted = (/** @type {number} */ count) => count > 0 && callout('warn', say('more_rows', count));
@@ -21,11 +25,11 @@ const omitted = (/** @type {number} */ count) => count > 0 && callout('warn', sa
  * Returns two texts with the parts marked in which they differ.
  * @param {string} before
  * @param {string} after
+ * @param {RegExp} piece The least that is marked.
  * @returns {Child[][]}
  */
-function marked(before, after) {
-  // A number is marked as a whole, so that 1,200 does not read as 200.
-  const [was, is] = [before, after].map((text) => text.match(/\d+(?:[.,]\d+)*|[^]/gu) ?? []);
+function marked(before, after, piece = NUMBER_OR_CHARACTER) {
+  const [was, is] = [before, after].map((text) => text.match(piece) ?? []);
   const shorter = Math.min(was.length, is.length);
   let head = 0;
   while (head < shorter && was[head] === is[head]) head += 1;
@@ -54,7 +58,8 @@ function changeTable({ changes, batch_changes = [], more_changes, event }) {
   const rows = [
     ...batch_changes.map(({ batch, sponsor, field, before, after }) => {
       const [was, is] = [before, after].map((text) => (CODED.includes(field) ? sayCode('batch', text) : text));
-      return [say('batch_field', sponsor, batch, sayCode('batch_field', field)), ...marked(was, is)];
+      const piece = field === 'account' ? CHARACTER : NUMBER_OR_CHARACTER;
+      return [say('batch_field', sponsor, batch, sayCode('batch_field', field)), ...marked(was, is, piece)];
     }),
     ...changes.deposits.map(({ sponsor, amount_fen }) => [say('deposit', sponsor), ...marked('', `+${money(amount_fen)}`)]),
     ...changes.packets.map(({ sponsor, slot, before, after }) => [`${sponsor} · ${slot}`, ...marked(planned(before), planned(after))]),
