@@ -42,6 +42,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("record", ":CONTROL_FORMAT"),
     ("rejection", "payment/src/rejection.rs"),
     ("report", "reconcile/report.rs"),
+    ("request details", ":DETAILS_FORMAT"),
     ("row", "payment/src/row.rs"),
     ("sessions", ":SESSIONS_FORMAT"),
     ("slot keys", "keys/slots.rs"),

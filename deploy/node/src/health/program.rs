@@ -41,6 +41,7 @@ pub fn current() -> Program {
         ("raft_log", replica::codec::FORMAT.into()),
         ("record", ticket::control::FORMAT),
         ("rejection", payment::rejection::FORMAT.into()),
+        ("request_details", admin::security::details::DETAILS_FORMAT),
         ("report", payment::reconcile::report::FORMAT),
         ("row", payment::row::NAMED_FORMAT.into()),
         ("sessions", ticket::limits::SESSIONS_FORMAT),
