@@ -100,7 +100,8 @@ fn a_treasurer_who_acts_alone_neither_begins_early_nor_pays_before_the_review() 
     let cluster = &people.cluster;
     let asked = people.types("ada", launch).expect(7);
     let figures = ["largest packet: 5.00 yuan", "one user can win: 15.00 yuan, 3 packets", "review: 30m"];
-    people.types("bob", &format!("approve {} --yes", approval_id(&asked))).says(0, &figures);
+    let card = people.types("bob", &format!("approve {} --yes", approval_id(&asked))).expect(0).err;
+    assert!(figures.iter().all(|figure| card.contains(figure)), "{card}");
 
     let at_once = format!("--build {} --start-in 0 --slot 600 --yes", path(build));
     let rushed = people.types("ada", &format!("{launch} --start-in 0 --slot 600")).expect(7);

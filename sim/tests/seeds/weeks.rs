@@ -52,7 +52,7 @@ fn holds_outlive_a_crash_and_a_restore_and_are_deleted_with_their_event() {
 
 #[test]
 fn one_treasurer_neither_begins_an_event_early_nor_ends_its_reviews_even_after_a_restore() {
-    play("snapshot,restore,catch-up,rush,follow-delayed,rush,snapshot,restore,catch-up,rush");
+    play("snapshot,restore,catch-up,rush,follow-delayed,rush,snapshot,restore,catch-up,rush,win");
 }
 
 #[test]

@@ -236,11 +236,20 @@ impl Judge<'_> {
         if figures.is_none() && agenda.steps.contains(&AgendaStep::Refund) {
             let unopened = self.describe_unopened(request.edition()).await;
             let unfinished = event.as_ref().and_then(|event| describe_unfinished(event, self.now));
-            figures =
-                unopened.into_iter().chain(unfinished).reduce(|first, second| format!("{first}; {second}"));
+            figures = joined(unopened, unfinished);
+        }
+        let follows = agenda.steps.iter().any(|step| matches!(step, AgendaStep::Follow(_)));
+        if follows && request.new_delay_ms().is_none() {
+            figures = joined(figures, self.describe_delay(build).await?);
         }
         let sentence = self.sentence(&agenda, &manifest, terms.as_ref(), request.delay_ms)?;
         Ok(Some((Deed { sentence, figures, end: DeedEnd::Steps }, agenda)))
+    }
+
+    /// Says how long the build's packets wait for a review, if they do.
+    async fn describe_delay(&self, build: BuildId) -> Result<Option<String>> {
+        let delay_ms = delay::in_cluster(self.kv, build).await?.record;
+        Ok((delay_ms > 0).then(|| format!("each packet still waits {} for a review", span(delay_ms))))
     }
 
     /// Names the back end in `cluster.toml` as [`Terms::account`] would.
@@ -341,6 +350,10 @@ fn describe_unfinished(event: &EventRecord, now: UnixMs) -> Option<String> {
     let unfinished = event.slots.iter().filter(|slot| now < slot.end_ms);
     let ids: Vec<&str> = unfinished.map(|slot| slot.id.as_str()).collect();
     (!ids.is_empty()).then(|| format!("these slots were not over: {}", ids.join(", ")))
+}
+
+fn joined(first: Option<String>, second: Option<String>) -> Option<String> {
+    first.into_iter().chain(second).reduce(|first, second| format!("{first}; {second}"))
 }
 
 fn sums(ceiling: Fen) -> String {

@@ -369,7 +369,10 @@ fn start_early(early: EarlyStart) -> Result<Verdict> {
             event.event,
             rfc3339(approved_ms)
         ),
-        figures: Some(format!("at {} or later", local_time(start_ms, &event.timezone))),
+        figures: Some(format!(
+            "at {} or later; operators can then bring the other slots forward as far",
+            local_time(start_ms, &event.timezone)
+        )),
         end: DeedEnd::Write { version: request.version.cast_signed() },
     });
     Ok(Verdict { deed, request: Some(json_body(&request)?) })

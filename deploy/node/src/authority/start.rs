@@ -13,6 +13,7 @@ use world::UnixMs;
 
 use crate::approvals;
 use crate::event::record::changed_meanwhile;
+use crate::event::steer::check_movable;
 
 /// Returns the start of the first slot that can run. A slot that was skipped has no length.
 pub(super) fn first(slots: &[SlotWindow]) -> Option<UnixMs> {
@@ -47,6 +48,10 @@ pub(super) async fn recognise(kv: &dyn Kv, request: EventRequest, now: UnixMs) -
     let Some(approved_ms) = recorded.into_iter().chain(first(&event.slots)).min() else { return Ok(None) };
     if start_ms.max(now) >= approved_ms {
         return Ok(None);
+    }
+    // Nobody is asked to approve what would be refused.
+    if matches!(request.step, Step::MoveSlot { .. }) && request.version == event.steering.version {
+        check_movable(&event, slot, now)?;
     }
     Ok(Some(EarlyStart { slot: slot.clone(), request, event, start_ms, approved_ms }))
 }

@@ -326,6 +326,11 @@ fn not_over<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a
     Ok(window)
 }
 
+/// Refuses a slot that cannot start at another time.
+pub(crate) fn check_movable(event: &EventRecord, id: &str, now: UnixMs) -> Result<()> {
+    movable(&mut event.clone(), id, now).map(drop)
+}
+
 /// Returns a slot that may start at another time. One that was missed may: what nodes claimed of it stays
 /// theirs. But a slot that was skipped is over for good, and of one that had begun before a restore nobody
 /// knows what is out.

@@ -245,8 +245,8 @@ impl Money {
         let Some(end) = self.review_end(connected, delay).await? else { return Ok(()) };
         let message = format!(
             "nothing can be released yet, because each packet waits {} for a review, the last until {}.\nRepeat the \
-             command then, or add --delay 0 to release all now. `hongbao reconcile run --follow` releases each \
-             packet when it is due.",
+             command then, or add --delay 0 to release all now; with two treasurers, that needs both. \
+             `hongbao reconcile run --follow` releases each packet when it is due.",
             span(in_ms(delay)),
             local_time(end, &self.manifest().timezone)
         );

@@ -53,8 +53,8 @@ pub(crate) struct FinishArgs {
     /// it [default: the script's `open_grace_minutes`, or 24 hours]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     grace: Option<Duration>,
-    /// Time for `payout hold` between the last open and the release, such as 0 or 30m [default: the last
-    /// follower's]
+    /// Time for `payout hold` between the last open and the release, such as 0 or 30m. With two
+    /// treasurers, only both can shorten it [default: the build's]
     #[arg(long, value_name = "TIME", value_parser = crate::cli::money::time::delay)]
     delay: Option<Duration>,
     /// Continue despite findings of this kind. The report records it

@@ -64,8 +64,8 @@ pub struct RunArgs {
     /// the delay after the last ticket expires]
     #[arg(long, value_name = "TIME", requires = "follow")]
     until: Option<String>,
-    /// Release each packet only this long after its open, like 30m, which leaves time for `payout hold`
-    /// [default: the last follower's]
+    /// Release each packet only this long after its open, like 30m, which leaves time for `payout hold`.
+    /// With two treasurers, only both can shorten it [default: the build's]
     #[arg(long, value_name = "DURATION", requires = "paying", value_parser = time::delay)]
     delay: Option<Duration>,
     /// Time until which unpaid money stays its winner's. The first release sets it [default: a midnight in
