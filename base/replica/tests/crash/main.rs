@@ -90,7 +90,10 @@ fn crash(restarts: u64, seed: u64, ends: &[End]) -> Counts {
     let mut home = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::default();
     for life in 1..=restarts * SLOWDOWN_MAX {
-        if restarts < life && restarts * APPENDS_PER_RESTART <= cluster.counts.appends {
+        let has_load = restarts * APPENDS_PER_RESTART <= cluster.counts.appends;
+        // On a busy machine, few lives end with something unsynced.
+        let has_tears = !ends.contains(&End::PowerCut) || cluster.counts.zeroed > 0;
+        if restarts < life && has_load && has_tears {
             break;
         }
         if life % LIVES == 0 {
