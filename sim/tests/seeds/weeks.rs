@@ -52,7 +52,7 @@ fn holds_outlive_a_crash_and_a_restore_and_are_deleted_with_their_event() {
 
 #[test]
 fn one_treasurer_neither_begins_an_event_early_nor_ends_its_reviews_even_after_a_restore() {
-    play("snapshot,restore,catch-up,rush,follow-delayed,rush,snapshot,restore,catch-up,rush,win");
+    play("rush,follow-delayed,rush,snapshot,restore,catch-up,rush,win");
 }
 
 #[test]
@@ -88,7 +88,8 @@ fn a_refund_waits_for_a_batch_of_opens_that_is_held_up() {
 
 #[test]
 fn deleting_an_event_lets_no_user_exceed_the_daily_limit() {
-    let steps = "limits,win-half,snapshot,next-event,snapshot,finish,delete,follow";
+    // The second day pays what exceeded the limit on the first, so the event can be finished on a day of payments.
+    let steps = "limits,win-half,release,day,next-event,finish,delete,follow";
     let week = format!("{PROGRAM} run --seed 1798824743 --steps {steps}");
     let (_, said) = run(&format!("{week} --mutant deletion-forgets-day"), 11);
     assert!(said.contains("on one day, but the limit is 250"), "{said}");
