@@ -144,28 +144,39 @@ pub(crate) async fn report(kv: &dyn Kv, now: UnixMs) -> Result<BTreeMap<String, 
     Ok(asked.map(|(id, request)| (id, Listed { expires_ms: request.expires(), request })).collect())
 }
 
-/// Finds a person's newest request for a deed, unless it has expired.
+/// Returns a person's requests for a deed, without those that have expired.
+fn requests_for<'r>(
+    requests: &'r Requests,
+    asker: &str,
+    sentence: &str,
+    now: UnixMs,
+) -> impl Iterator<Item = (&'r String, &'r Versioned<Approval>)> {
+    let current = requests.iter().filter(move |(_, request)| request.record.holds(now));
+    current.filter(move |(id, request)| **id == id_of(asker, sentence, request.record.round))
+}
+
 fn newest<'r>(
     requests: &'r Requests,
     asker: &str,
     sentence: &str,
     now: UnixMs,
 ) -> Option<(&'r String, &'r Versioned<Approval>)> {
-    newest_showing(requests, asker, sentence, None, now)
+    requests_for(requests, asker, sentence, now).max_by_key(|(_, request)| request.record.round)
 }
 
-/// Finds the newest of those that cover a command with these figures.
-fn newest_showing<'r>(
+/// Finds the request that covers a command with these figures: one that lets it proceed, or else the newest.
+fn covering<'r>(
     requests: &'r Requests,
     asker: &str,
-    sentence: &str,
+    deed: &Deed,
     details: Option<&Details>,
     now: UnixMs,
 ) -> Option<(&'r String, &'r Versioned<Approval>)> {
-    let current = requests.iter().filter(|(_, request)| request.record.holds(now));
-    let same = current.filter(|(id, request)| **id == id_of(asker, sentence, request.record.round));
-    let showing = same.filter(|(_, request)| request.record.shows(details, now));
-    showing.max_by_key(|(_, request)| request.record.round)
+    let own = requests_for(requests, asker, &deed.sentence, now);
+    own.filter(|(_, request)| request.record.shows(details, now)).max_by_key(|(_, request)| {
+        let proceeds = matches!(next(&request.record, deed.end), Next::Begin | Next::Continue);
+        (proceeds, request.record.round)
+    })
 }
 
 /// Returns the version at which a person last used an approval of this deed.
@@ -208,8 +219,8 @@ pub(crate) async fn outlook(
     now: UnixMs,
 ) -> Result<Next> {
     let requests = all(kv).await?;
-    let newest = newest_showing(&requests, asker, &deed.sentence, Some(details), now);
-    Ok(newest.map_or(Next::AskAgain, |(_, request)| next(&request.record, deed.end)))
+    let found = covering(&requests, asker, deed, Some(details), now);
+    Ok(found.map_or(Next::AskAgain, |(_, request)| next(&request.record, deed.end)))
 }
 
 /// Stores a request unless there is one for this deed, and returns its id.
@@ -241,7 +252,7 @@ pub(crate) async fn take(
     let last = newest(requests, asker, &deed.sentence, now);
     let next_round = last.map_or(0, |(_, last)| last.record.round.saturating_add(1));
     let details = request_context.details.as_deref();
-    let Some((id, _)) = newest_showing(requests, asker, &deed.sentence, details, now) else {
+    let Some((id, _)) = covering(requests, asker, deed, details, now) else {
         return Err(ask_in(next_round).await?);
     };
     let decide = |seen: Option<Versioned<Approval>>| async move {
