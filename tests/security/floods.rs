@@ -309,7 +309,11 @@ async fn flood_with_unfinished_messages(bounds: Bounds) {
     let cluster = tight_cluster();
     // Of a message of two mebibytes.
     let half = Bytes::from([&[0, 0, 0x1f, 0, 0][..], &vec![0; 2_000_000]].concat());
-    for (port, method) in [("etcd", "etcdserverpb.KV/Put"), ("peers", "hongbao.kvsvr.v1.DataKv/Write")] {
+    let ports = [
+        ("etcd", "etcdserverpb.KV/Put", Code::Internal),
+        ("peers", "hongbao.kvsvr.v1.DataKv/Write", Code::PermissionDenied),
+    ];
+    for (port, method, unreadable) in ports {
         let url = format!("http://{}/{method}", cluster.field("a1", port));
         let connect = || channel(&Endpoint { address: cluster.field("a1", port), tls: cluster.tls_dir() });
         let baseline = Baseline::of(&cluster, bounds).await;
@@ -331,7 +335,7 @@ async fn flood_with_unfinished_messages(bounds: Bounds) {
         let channel = connect();
         let whole = || stream::iter([half.clone(), vec![0; 0x1f_0000 - 2_000_000].into()]);
         // Zeros are no message: who says so has read it to its end.
-        while post(channel.clone(), url.clone(), whole()).await != Some(Code::Internal) {
+        while post(channel.clone(), url.clone(), whole()).await != Some(unreadable) {
             assert!(left.elapsed() < bounds.served_within, "{port} takes no large message of his again");
         }
     }
