@@ -18,6 +18,7 @@ use payment::payout::purse::Release;
 use ticket::id::BuildId;
 use tonic::Status;
 use world::Clock;
+use world::mutant::{Mutant, armed};
 
 pub(super) enum Review {
     Passed,
@@ -51,7 +52,7 @@ pub(super) async fn check(
             NewCredits::None => {}
             NewCredits::OpenedBy(last_open) => {
                 let due = last_open.plus(Duration::from_millis(delay_ms));
-                if clock.now() < due {
+                if clock.now() < due && !armed(Mutant::InstantUndelayed) {
                     return Ok(Review::Refused(not_yet(format!(
                         "each packet waits {} for a review, these until {}; a shorter time needs a second treasurer",
                         span(delay_ms),
