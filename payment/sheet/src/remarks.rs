@@ -3,7 +3,7 @@
 use crate::words;
 
 const SCALED_UNITS: [&str; 3] = ["万元", "千元", "亿元"];
-/// What follows 分 in the name of a company or of its branch.
+/// Characters that follow 分 in the name of a company or of its branch.
 const BRANCHES: [&str; 8] = ["公司", "行", "部", "店", "支", "理处", "众", "期"];
 /// Words that hint at another unit, but may also be part of a harmless remark.
 const DOUBTFUL_UNITS: &str = "美元 美金 港元 港币 欧元 日元 台币 usd hkd (eur) $ € 单位角 单位万 单位千 单位百 (万 (角) thousands millions incents";

@@ -15,7 +15,7 @@ use crate::row::{Cell, Row, Trace};
 /// Zeros beyond a spreadsheet's digits that are unlikely to be chance: 1 in 1,000 numbers ends so.
 const TELLING_ZEROS: usize = 3;
 
-/// What a file decides.
+/// The subject that a file decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Whom to pay or to hold. A row that looks left out is refused.
@@ -24,7 +24,7 @@ pub enum Purpose {
     Record,
 }
 
-/// What a person should know about a file that was read.
+/// Notes for a person about a file that was read.
 #[derive(Debug, Default)]
 pub struct Review {
     /// The sheets from which values were read; empty for a text file.

@@ -25,7 +25,7 @@ const LETTERS: usize = 26;
 /// Bytes of an id, a name or an account.
 const EXACT_BYTES_MAX: usize = 256;
 
-/// What the readers of a row have done with it.
+/// The use that readers have made of a row.
 #[derive(Debug, Default)]
 pub struct Trace {
     /// The columns that were asked for, each with its meaning.

@@ -48,7 +48,7 @@ const RECONCILES_MAX: usize = 3;
 pub struct FinishOptions {
     /// The script's by default. For a closed event it counts only if it ends the grace period sooner.
     pub grace_ms: Option<u64>,
-    /// Time for reviews between the last open and the release. The last follower's by default.
+    /// Time for reviews between the last open and the release. The build's by default.
     pub delay: Option<Duration>,
     /// Kinds of findings that the treasurer accepts.
     pub accept: Vec<FindingKind>,

@@ -63,7 +63,7 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(600);
 pub struct ReleaseOptions {
     /// Deadline of the build's payouts, if this is its first release.
     pub deadline: Option<UnixMs>,
-    /// Time that must have passed since the last open. The last follower's delay by default.
+    /// Time that must have passed since the last open. The build's delay by default.
     pub delay: Option<Duration>,
     pub reason: String,
     /// Kinds of findings that the treasurer accepts.

@@ -32,7 +32,7 @@ const RECORD_BYTES: u64 = 384;
 /// Texts that are copied into a style: the font's name and family, and the number format.
 const TEXTS_PER_STYLE: u64 = 3;
 
-/// What the meter has met on its way.
+/// The things that the meter has met on its way.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Survey {
     pub has_merged_cells: bool,

@@ -52,7 +52,7 @@ pub(super) struct Patterns {
     options: FormatOptions,
 }
 
-/// What a cell's style does to its look.
+/// The effect of a cell's style on its look.
 #[derive(Clone, Default)]
 pub(super) struct Style {
     pub is_struck: bool,

@@ -17,7 +17,7 @@ const SEEDS_PER_COLUMN_MARK: u64 = 6;
 const SECONDS_PER_DAY: u64 = 86_400;
 /// 5 February 2027.
 const DAY: f64 = 46_423.0;
-/// What adding times again and again loses, in days.
+/// The loss from adding times again and again, in days.
 const DRIFT: f64 = 2e-9;
 const MEANINGS: [Meaning; 4] = [Meaning::User, Meaning::Account, Meaning::Quantity, Meaning::Time];
 
@@ -26,7 +26,7 @@ const TEXT_FORMATS: &str = r##"General|@|0|000000|0.00|"00"@|@"-01"|;;;|0;0;0;"X
 const AMOUNT_FORMATS: &str = r##"General|0|0.0|0.00|0.00_ |#,##0|#,##0.00|#,##0.00_);[Red]\(#,##0.00\)|"¥"#,##0.00;"¥"\-#,##0.00|[$¥-804]#,##0.00|_ "¥"* #,##0.00_ ;_ "¥"* \-#,##0.00_ ;_ "¥"* "-"??_ ;_ @_ |_ * #,##0.00_ ;_ * \-#,##0.00_ ;_ * "-"??_ ;_ @_ |0.00"元"|General"元"|0.00\ "RMB"|"RMB"\ 0.00|#.##|0.##|0,|0.0,|#,##0.00,,|0.00"万元"|0\.0,"万"|0"."0,"万"|0.00%|;;;|"1"0.00|0"00"|[>1000]0,;0.00|yyyy/m/d|h:mm|# ?/?|000000.00|[Blue]0.00|"¥"General|General;[Red]\-General|#,##0.000|0.00;;|#,##0.00\ [$CNY]"##;
 const TIME_FORMATS: &str = r##"h:mm|h:mm:ss|hh:mm|h:mm AM/PM|mm:ss|yyyy/m/d\ h:mm|yyyy\-mm\-dd\ hh:mm:ss|m"月"d"日"\ h:mm|yyyy/m/d\ h:mm;@|[$-409]h:mm:ss\ AM/PM;@|;;;"##;
 
-/// What a person sees of a cell besides its text.
+/// The look of a cell besides its text.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Mark {
     None,
@@ -39,7 +39,7 @@ pub enum Mark {
 #[derive(Debug)]
 pub struct Probe {
     pub meaning: Meaning,
-    /// What is stored: an id, fen, or the milliseconds since midnight.
+    /// The stored value: an id, fen, or the milliseconds since midnight.
     pub value: String,
     pub code: &'static str,
     pub mark: Mark,

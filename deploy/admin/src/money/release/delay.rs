@@ -147,7 +147,7 @@ fn contended() -> OpError {
 }
 
 impl Money {
-    /// Returns the `requested` delay, or else the one that the build's last follower was given.
+    /// Returns the `requested` delay, or else the one that an approval or a follower has last set.
     pub async fn delay(&self, requested: Option<Duration>) -> Result<Duration> {
         if let Some(delay) = requested {
             return Ok(delay);
