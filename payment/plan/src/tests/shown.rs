@@ -87,6 +87,20 @@ fn an_end_that_was_calculated_past_midnight_is_on_the_next_day() {
 }
 
 #[test]
+fn a_start_that_shows_24_00_is_not_read_as_the_beginning_of_its_day() {
+    let hours = Format::new().set_num_format("[h]:mm:ss");
+    let refusal = read(|sheet| sheet.write_with_format(2, START, 1.0, &hours), unchanged).expect_err("next day");
+    assert!(refusal.to_string().contains("is on another day"), "{refusal}");
+}
+
+#[test]
+fn an_end_that_shows_more_than_24_hours_is_on_the_next_day() {
+    let hours = Format::new().set_num_format("[h]:mm:ss");
+    let read = read(|sheet| sheet.write_with_format(2, END, 47.0 / 24.0, &hours), unchanged);
+    has_line(read, "end = \"2027-02-07T23:00:00+08:00\"");
+}
+
+#[test]
 fn a_zone_with_a_reversed_sign_gets_a_warning_at_its_cell() {
     let warnings = read(unchanged, |sheet| sheet.write(3, 1, "Etc/GMT+8")).unwrap().warnings;
     assert_eq!(warnings.len(), 1, "{warnings:?}");

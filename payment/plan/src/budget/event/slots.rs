@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use sheet::date::{self, Epoch};
@@ -22,6 +22,7 @@ use crate::budget::form::{Field, Form};
 const SECONDS_PER_DAY: f64 = 86_400.0;
 /// The numbers of days that are a time between 24:00 and 48:00.
 const SECOND_DAY: Range<f64> = 1.0..2.0;
+const WHOLE_DAY: SignedDuration = SignedDuration::from_hours(24);
 const SIXTY: u32 = 60;
 
 struct Slot<'a> {
@@ -107,7 +108,8 @@ impl Timetable<'_> {
             return self.form.wrong(row, Field::Start, fault, findings);
         }
         let mut end = self.time(row, Field::End, Some(first_day), findings)?;
-        if end <= start && self.form.cell(row, Field::End).and_then(after_midnight).is_some() {
+        let wrapped_end = self.form.cell(row, Field::End).filter(|cell| after_midnight(cell).is_some());
+        if wrapped_end.is_some_and(|cell| end <= start || shows_second_day(cell)) {
             end = self.time(row, Field::End, first_day.tomorrow().ok(), findings)?;
         }
         if end <= start {
@@ -140,8 +142,9 @@ impl Timetable<'_> {
     fn time(&self, row: &Row, field: Field, day: Option<Date>, findings: &mut Findings) -> Option<Timestamp> {
         let cell = self.form.value(row, field, findings)?;
         // A start that shows 24:10 is not on the day of its row.
-        let shows_clock = || cell.look.shown.as_deref().is_some_and(|shown| time::of_day(shown).is_some());
-        let wrapped = after_midnight(cell).filter(|_| field == Field::End || shows_clock());
+        let shown_clock = cell.look.shown.as_deref().and_then(time::of_day);
+        let shows_clock = shown_clock.is_some_and(|since_midnight| since_midnight < WHOLE_DAY);
+        let wrapped = after_midnight(cell).filter(|_| field == Field::End || shows_clock);
         let shown = wrapped.or_else(|| as_shown(&cell.text, self.epoch_of(cell)?));
         let text = shown.as_deref().unwrap_or(&cell.text);
         let at = match (time::of_day(text), day) {
@@ -227,6 +230,12 @@ fn clock(part_of_day: f64) -> String {
 fn after_midnight(cell: &Cell) -> Option<String> {
     let days: f64 = cell.text.parse().ok().filter(|_| cell.form == row::Form::Date)?;
     SECOND_DAY.contains(&days).then(|| clock(days.fract()))
+}
+
+/// Returns true for a cell that shows 24:00 or more, such as `36:00`.
+fn shows_second_day(cell: &Cell) -> bool {
+    let hours = || cell.look.shown.as_deref()?.split_once(':')?.0.trim().parse::<i64>().ok();
+    hours().is_some_and(|hours| hours >= WHOLE_DAY.as_hours())
 }
 
 /// Returns a workbook's number of days as a time of day, with its date if it has one.
