@@ -219,7 +219,11 @@ fn read_table(file: &str, grid: &Grid) -> Result<(Vec<Login>, Review)> {
     let names_users = |row: &Row| row.cells.len() > 1 && !user_columns(row).is_empty();
     // Without such a header, any delimiter that splits a row shows that it holds more than an id.
     let has_header = grid.has_header(&names_users);
-    let is_header = |row: &Row| if has_header { names_users(row) } else { row.cells.len() > 1 };
+    let is_workbook = !matches!(grid, Grid::Text(_));
+    let is_header = |row: &Row| match has_header {
+        true => names_users(row),
+        false => row.cells.len() > 1 || (is_workbook && !user_columns(row).is_empty()),
+    };
     let mut table = Table::default();
     let mut collected = Collected::default();
     let review = grid.read(Purpose::Choice, &is_header, &mut |row| collected.add(|| table.user(row)));

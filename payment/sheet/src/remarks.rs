@@ -48,12 +48,12 @@ pub fn cancels(text: &str) -> bool {
     key == "void" || words.iter().any(|word| key.contains(word))
 }
 
-/// Returns true for a remark that says nothing but that its row is taken out. 撤销 and "withdrawn" may also be said of
+/// Returns true for a remark that can only mean that its row is taken out. 撤销 and "withdrawn" may also be said of
 /// a hold or of money.
 pub fn only_cancels(text: &str) -> bool {
     let key = key(text);
     let word = key.trim_matches(['(', ')']).trim_start_matches(['已', '此', '本', '行']);
-    is_one_of("作废 取消 删除 不计入 void cancelled canceled deleted", word) || word.starts_with("作废")
+    is_one_of("取消 删除 不计入 void cancelled canceled deleted", word) || word.contains("作废")
 }
 
 /// Returns true for a remark that may give amounts another unit than yuan.

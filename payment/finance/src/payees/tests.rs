@@ -33,6 +33,9 @@ fn an_account_that_may_be_wrong_is_refused_at_its_cell() {
         ("7,甲,ICBC 6222 0200 0000 0001 234", "cell C3: the cell holds a word beside"),
         ("7,甲,6222020000001234 old", "cell C3: the cell holds a word beside"),
         ("7,甲,6222020000001234 6222020000005678", "or a second account"),
+        ("7,甲,6222020000001234-6222020000005678", "or a second account"),
+        ("7,甲,6222 0200 0000 1234 6222 0200 0000 5678", "or a second account"),
+        ("7,甲,13800138000 6222 0200 0000 1234", "or a second account"),
         ("7,甲,new a@example.com", "cell C3: the cell holds a word beside"),
         ("7,甲,61\n7,甲,62", "cell A4: row 3 has other details"),
     ] {
@@ -88,6 +91,7 @@ fn a_workbook_that_shows_another_payee_than_it_stores_is_refused_at_its_cell() {
             "C2: the account is partly struck",
         ),
         (changed(|sheet| sheet.write_with_format(1, 1, "甲一", &struck)), "B2: the name is struck through"),
+        (changed(|sheet| sheet.write(1, 3, "账号已作废")), r#"D2: this row says "账号已作废""#),
         (changed(|sheet| sheet.write(1, 3, "已作废")), r#"D2: this row says "已作废""#),
         (
             changed(|sheet| sheet.write_with_format(0, 2, "账号", &struck)),

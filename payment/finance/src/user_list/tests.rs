@@ -111,6 +111,16 @@ fn a_merged_title_without_a_header_is_refused() {
 }
 
 #[test]
+fn a_second_column_of_ids_below_a_merged_header_is_refused() {
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet();
+    sheet.merge_range(0, 0, 0, 1, "用户", &Format::new()).expect("merged");
+    sheet.write_row(1, 0, ["7", "8"]).expect("written");
+    let read = parse(Path::new("bots.xlsx"), workbook.save_to_buffer().expect("saved"));
+    assert!(read.expect_err("user 8 would be left out").to_string().contains("B2"));
+}
+
+#[test]
 fn a_hold_that_is_revoked_is_no_cancelled_row() {
     assert_eq!(parse(Path::new("freed.csv"), "用户,处理\n7,撤销".into()).expect("read").users.len(), 1);
 }

@@ -22,17 +22,18 @@ pub fn more_than_an_account(text: &str) -> Option<Fault> {
         None => has_two_numbers(&text) || has_word_beside_card(&text),
     };
     is_more.then(|| {
-        Fault::new("the cell holds a word beside the account, or a second account", "keep only the account")
-            .zh("单元格里除了账号还有其他文字，或有两个账号", "请只保留一个账号")
+        Fault::new("the cell holds a word beside the account, or a second account", "keep only the account, without spaces or dashes")
+            .zh("单元格里除了账号还有其他文字，或有两个账号", "请只保留一个账号，不带空格或横线")
     })
 }
 
 fn has_two_numbers(text: &str) -> bool {
     let numbers = || text.split(|character: char| !character.is_ascii_digit());
     let digits: usize = numbers().map(str::len).sum();
-    let spaced = text.split(' ').filter(|part| is_digits(part) && part.len() >= PHONE_DIGITS);
+    let whole = text.split([' ', '-']).filter(|part| is_digits(part) && part.len() >= PHONE_DIGITS);
     let is_numeric = !text.contains(char::is_alphabetic);
-    spaced.count() > 1 || (is_numeric && digits > DIGITS_MAX)
+    let has_room_for_two = text.trim().contains([' ', '-']) && digits >= PHONE_DIGITS + CARD_DIGITS_MIN;
+    whole.count() > 1 || (is_numeric && (has_room_for_two || digits > DIGITS_MAX))
 }
 
 /// Returns true for `about6222…` and `ICBC 6222…`. Capitals that touch the digits are a code, as in `ACC6222…`.
