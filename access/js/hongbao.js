@@ -86,8 +86,8 @@ export class Client {
 
   /** @param {string} text */
   logIn(text) {
-    // No header can carry other characters, and the last user's session must not stand in for such a token.
-    const token = /^[!-~]+$/.test(text.trim()) ? originalOf(text.trim()) : undefined;
+    // The last user's session must not stand in for a token that cannot be sent.
+    const token = fitsHeader(text.trim()) ? originalOf(text.trim()) : undefined;
     if (token === originalOf(this.state.token || '')) return;
     if (token && this.userOf(token) === 'same') this.update({ token, userClaims: this.userClaims() });
     else this.update({ token, userClaims: undefined, history: undefined, ticket: undefined });
@@ -99,7 +99,7 @@ export class Client {
     // A link can put one user's countersignature before another's token, so `logIn` drops it.
     const token = originalOf(text.trim());
     const last = this.state.token || '';
-    if (!namesUser(token)) return 'nobody';
+    if (!fitsHeader(text.trim()) || !namesUser(token)) return 'nobody';
     if (!namesUser(last)) return 'first';
     const hasNumbers = numberOf(token) && numberOf(last);
     const isSame = hasNumbers ? numberOf(token) === numberOf(last) : agree(claimsOf(token), claimsOf(last), this.userClaims());
@@ -431,6 +431,8 @@ function bytesOf(text) {
  * @param {string} token
  */
 function numberOf(token) {
+  // A number with claims behind it would match one user by the first, and another by the second.
+  if (token.split('~')[0].includes('.')) return undefined;
   const [format, ...number] = bytesOf(token.slice(0, NUMBERED_LENGTH));
   if (!NUMBERED_FORMATS.includes(format) || !number.length) return undefined;
   return `0x${number.map(hexOf).join('')}`;
@@ -454,6 +456,7 @@ const hexOf = (/** @type {number} */ byte) => byte.toString(16).padStart(2, '0')
 const textOf = (/** @type {number[]} */ bytes) => parse(decodeURIComponent, bytes.map((byte) => `%${hexOf(byte)}`).join('')) || '';
 /** Returns a token without its countersignature. */
 const originalOf = (/** @type {string} */ token) => token.slice(token.lastIndexOf('~') + 1);
+const fitsHeader = (/** @type {string} */ token) => /^[!-~]+$/.test(token);
 const namesUser = (/** @type {string} */ token) => Boolean(numberOf(token) || claimsOf(token));
 
 /**

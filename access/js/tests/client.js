@@ -149,6 +149,14 @@ test('without a word from a node and without sub, the claims that outlast a logi
   assert.equal(client.userOf('stale'), 'nobody');
 });
 
+test('no forged token leads from one user to another', () => {
+  const session = countersigned(jwt('7', 1), 7n);
+  const { client } = scripted([], { token: session });
+  assert.equal(client.userOf(`${jwt('7', 2)}é`), 'nobody');
+  const [, claims] = jwt('8', 1).split('.');
+  assert.equal(client.userOf(`${session.slice(0, 12)}.${claims}.x`), 'other');
+});
+
 test('a countersignature that comes with a login counts for nothing', () => {
   const { client } = scripted([], { token: countersigned(jwt('7', 1), 7n) });
   assert.equal(client.userOf(countersigned(jwt('8', 1), 7n)), 'other');
