@@ -80,12 +80,10 @@ impl StepDetails {
     fn allows_times(&self, asked: &StepDetails, now: UnixMs) -> bool {
         let is_early =
             self.start().zip(asked.start()).is_some_and(|(approved, asked)| asked.max(now) < approved);
-        // A card of version 0.3.0 may have no delay, and still must not serve a request that shortens it.
-        let is_shorter = match self.delay_ms() {
-            Some(approved_ms) => asked.delay_ms() < Some(approved_ms),
-            None => asked.shortens_delay(),
-        };
-        !is_early && !is_shorter
+        let is_shorter = asked.delay_ms() < self.delay_ms();
+        // Somebody may have lengthened the delay since the approver read it.
+        let cuts_more = asked.shortens_delay() && self.delay_in_force_ms() < asked.delay_in_force_ms();
+        !is_early && !is_shorter && !cuts_more
     }
 
     fn start(&self) -> Option<UnixMs> {
@@ -96,9 +94,14 @@ impl StepDetails {
         self.bound_as(Binding::NotShorter)?.span_ms
     }
 
+    /// Returns the delay at the time of the request. A card of version 0.3.0 may have none.
+    fn delay_in_force_ms(&self) -> Option<u64> {
+        let delay = self.bound_as(Binding::NotShorter)?;
+        delay.before.as_deref().unwrap_or(delay).span_ms
+    }
+
     fn shortens_delay(&self) -> bool {
-        let before = self.bound_as(Binding::NotShorter).and_then(|delay| delay.before.as_ref());
-        before.is_some_and(|before| self.delay_ms() < before.span_ms)
+        self.delay_ms() < self.delay_in_force_ms()
     }
 
     fn bound_as(&self, binding: Binding) -> Option<&Figure> {

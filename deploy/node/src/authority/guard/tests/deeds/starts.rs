@@ -94,6 +94,17 @@ async fn one_approval_of_a_release_or_a_finish_shortens_the_delay_that_it_shows(
 }
 
 #[tokio::test]
+async fn an_approval_does_not_shorten_a_delay_that_was_set_after_it() {
+    let office = Office::new(EventState::Open).await;
+    let mut body = finish();
+    office.approve(AGENDAS, &body).await;
+    office.send(MONEY, &delay_of(60_000, 1_000)).await.expect("one treasurer may");
+    body["shorter_delay_ms"] = json!(0);
+    office.ask(AGENDAS, &body).await;
+    assert_eq!(office.delay_ms().await, 60_000);
+}
+
+#[tokio::test]
 async fn one_person_postpones_the_start_and_moves_it_back_but_no_further() {
     let office = Office::before_the_start().await;
     for (slot, start_ms) in [("t", 3 * APPROVED_MS), ("s", 2 * APPROVED_MS), ("s", APPROVED_MS)] {
