@@ -16,7 +16,7 @@ use payment::payout::purse::{Credit, Release};
 use payment::payout::store;
 use tests::event::{ORDER, Opened};
 use tests::people::{People, approval_id};
-use tests::{Background, DevCluster, eventually, path, program};
+use tests::{Background, DevCluster, eventually, path, program, within};
 use ticket::id::{SlotNo, UserId};
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
@@ -70,6 +70,16 @@ impl Company {
             .args(["--dir", dir])
             .env("HONGBAO_TOKEN_FILE", format!("{dir}/ada.token"));
         Background::start(&mut command)
+    }
+
+    /// Returns the words with which the nodes refuse a direct release. The client repeats it until its deadline,
+    /// and the outcome is unknown if that cuts an attempt short.
+    fn refusal_of_release(&self, user: u64, opened: &Opened) -> String {
+        let answer = || match self.release_directly(user, opened) {
+            KvError::Unknown(_) => None,
+            refusal => Some(refusal.to_string()),
+        };
+        within(Duration::from_mins(3), "the nodes answer", answer)
     }
 
     /// Signs a purse with one packet, and sends it to the books, as a program that keeps to no delay would.
@@ -126,9 +136,9 @@ fn a_treasurer_who_acts_alone_neither_begins_early_nor_pays_before_the_review() 
     });
     drop(follower);
 
-    let too_soon = company.release_directly(1, &opened).to_string();
+    let too_soon = company.refusal_of_release(1, &opened);
     assert!(too_soon.contains("waits 30m for a review"), "{too_soon}");
-    let for_a_friend = company.release_directly(2, &opened).to_string();
+    let for_a_friend = company.refusal_of_release(2, &opened);
     assert!(for_a_friend.contains("do not show that this user has opened"), "{for_a_friend}");
     let hurry = |mode: &str| format!("reconcile run {mode} --delay 0 --build {}", path(build));
     let shorten = ["shorten the time for reviews"];
