@@ -192,7 +192,7 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
 async fn push(connected: &Connected, named: &BuildDir, format: Format) -> Result<()> {
     let money = Money::connect(connected, named).await?;
     admin::money::deletion::check_kept(&*money.sources().kv, named.manifest.build).await?;
-    let successor = successor(connected, named).await;
+    let successor = successor(&money, named).await?;
     if successor.is_some() {
         copies::judge(&named.push(connected).await?, &named.roster)?;
     }
@@ -212,7 +212,7 @@ async fn try_push(connected: &Connected, named: &BuildDir, format: Format) -> Re
     node::dry_run::check_role(connected, PersonRole::Operator).await?;
     let money = Money::connect(connected, named).await?;
     admin::money::deletion::check_kept(&*money.sources().kv, named.manifest.build).await?;
-    let successor = successor(connected, named).await;
+    let successor = successor(&money, named).await?;
     let build = successor.as_ref().unwrap_or(named);
     let (copies, warnings) = build.try_push(connected).await?;
     warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
@@ -224,19 +224,21 @@ async fn try_push(connected: &Connected, named: &BuildDir, format: Format) -> Re
     dry_run::report(format, serde_json::json!({ "nodes": copies }), &text)
 }
 
-/// Returns the directory that has replaced this one in the active event. Warns if it cannot be found.
-async fn successor(connected: &Connected, named: &BuildDir) -> Option<BuildDir> {
-    let (event, _) = admin::event::active(connected).await.ok()?;
+/// Returns the directory that has replaced this one in its event. Warns if it cannot be found.
+async fn successor(money: &Money, named: &BuildDir) -> Result<Option<BuildDir>> {
+    // After a restore, no node can report on the event before it has the files that are being pushed.
+    let event = access::records::event_of(&*money.sources().kv, named.manifest.build).await?;
+    let Some(event) = event.map(|found| found.record) else { return Ok(None) };
     if let Ok(found) = named.successor(&event)
         && found.digest != named.digest
     {
-        return Some(announce(&named.path, found));
+        return Ok(Some(announce(&named.path, found)));
     }
     let is_replaced = event.steering.amendments.iter().any(|amendment| amendment.base == named.digest);
     if is_replaced && let Err(outdated) = named.check_event(&event) {
         eprintln!("hongbao: warning: {outdated}");
     }
-    None
+    Ok(None)
 }
 
 /// Installs the keys for every node that it can. It warns of failures, and needs two zones to succeed.
