@@ -1,6 +1,6 @@
 //! Selects the builds whose payouts a command reads or steers.
 //!
-//! Invariant: an event or a build that is named and has no payouts is an error, never an empty choice.
+//! Invariant: an event that is named by its id and has no payouts is an error, never an empty choice.
 
 use ticket::id::BuildId;
 
@@ -54,6 +54,16 @@ impl Selection {
         }
         Ok(report)
     }
+
+    /// Returns the builds that a resumption is about, perhaps none. A script can then resume after any restore.
+    /// Only an event's id can be mistyped, so only that has to have payouts.
+    pub fn resumable(&self, report: PayoutsReport) -> Result<PayoutsReport> {
+        let none = PayoutsReport { builds: Vec::new(), ..report.clone() };
+        match self.unfinished(report) {
+            Err(error) if error.kind == ErrorKind::NotFound && self.event.is_none() => Ok(none),
+            chosen => chosen,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -90,6 +100,18 @@ mod tests {
         assert_eq!(all.unfinished(report(OrderState::Paid)).expect_err("over").kind, ErrorKind::NotFound);
         let named = Selection { event: None, build: Some(BUILD) };
         assert_eq!(named.unfinished(report(OrderState::Paid)).expect("named").builds.len(), 1);
+    }
+
+    #[test]
+    fn a_resumption_may_have_nothing_to_resume() {
+        assert_eq!(Selection::default().resumable(report(OrderState::Paid)).expect("over").builds.len(), 0);
+        let other = Selection { event: None, build: Some(BuildId([2; 16])) };
+        assert_eq!(other.resumable(report(OrderState::Open)).expect("not begun").builds.len(), 0);
+        let mistyped = Selection { event: Some("gaal".to_owned()), build: None };
+        assert_eq!(
+            mistyped.resumable(report(OrderState::Open)).expect_err("unknown").kind,
+            ErrorKind::NotFound
+        );
     }
 
     #[test]

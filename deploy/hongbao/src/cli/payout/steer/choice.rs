@@ -41,6 +41,14 @@ impl Choice {
         Ok((connected, report))
     }
 
+    /// Does the same for `payout resume`: see [`Selection::resumable`].
+    pub async fn read_resumable(&self) -> Result<(Connected, PayoutsReport)> {
+        let connected = self.target.connect()?;
+        let selection = self.selection()?;
+        let report = selection.resumable(payout::report(&connected).await?)?;
+        Ok((connected, report))
+    }
+
     /// Catches the named directory's build up, if a restore has left it behind.
     pub async fn catch_up(&self) -> Result<()> {
         let Some(dir) = &self.build else { return Ok(()) };

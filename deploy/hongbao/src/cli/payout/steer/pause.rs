@@ -46,7 +46,14 @@ pub(super) async fn run(switch: Switch, wanted: PayoutState, format: Format) -> 
     if wanted == PayoutState::Running && !dry_run {
         choice.catch_up().await?;
     }
-    let (connected, report) = choice.read_unfinished().await?;
+    let (connected, report) = match wanted {
+        PayoutState::Paused => choice.read_unfinished().await?,
+        PayoutState::Running => choice.read_resumable().await?,
+    };
+    if report.builds.is_empty() {
+        let shown = json!({ "dry_run": dry_run, "builds": [] });
+        return print(format, &shown, |_| "no payouts are paused, so there is nothing to resume".to_owned());
+    }
     let sentences = |is_done| {
         let sentences =
             report.builds.iter().map(|payouts| sentence(wanted, &report.title(payouts), payouts, is_done));
