@@ -3,8 +3,10 @@
 mod amended_event;
 mod amendments;
 mod archive;
+mod cash;
 mod cells;
 mod demo;
+mod desk;
 mod large_budget;
 mod lifecycle;
 mod overlapping;

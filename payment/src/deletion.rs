@@ -47,6 +47,7 @@ pub fn booked_key(build: BuildId) -> String {
 pub fn record_prefixes(build: BuildId) -> Vec<String> {
     let mut prefixes = vec![
         booked_key(build),
+        crate::cash::prefix(build),
         control::claims_prefix(build),
         control::exposures_key(build),
         control::instant_key(build),

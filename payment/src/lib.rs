@@ -10,6 +10,7 @@ pub mod amended;
 pub mod archive;
 pub mod books;
 mod bulk;
+pub mod cash;
 pub mod counters;
 pub mod deletion;
 pub mod events;

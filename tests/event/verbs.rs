@@ -1,74 +1,12 @@
 //! `event launch`, `event amend` and `event finish` when they are tried, repeated, killed, or have to stop.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tests::event::ORDER;
 use tests::people::People;
-use tests::{Background, DevCluster, Ran, eventually, path, program, run};
+use tests::{Background, DevCluster, eventually, path, program, run};
 
-const LAUNCH: &str =
-    "event launch --budget gala.csv --script gala.toml --build build --start-in 0 --slot 600 --yes";
-const AMEND: &str = "event amend --budget gala.csv --build build --yes";
-const FINISH: &str = "event finish --build build --out closing --yes";
-
-/// An operator's working directory, with the inputs of an event of two slots.
-struct Desk {
-    cluster: DevCluster,
-    folder: tempfile::TempDir,
-}
-
-impl Desk {
-    fn at(cluster: DevCluster) -> Desk {
-        let folder = tempfile::tempdir().expect("a directory");
-        let built = tests::event::build(folder.path(), "gala", ORDER, 3, &["first", "second"], &[]);
-        fs::remove_dir_all(built).expect("removed");
-        eventually("the cluster is ready", || (cluster.run("doctor").code == 0).then_some(()));
-        Desk { cluster, folder }
-    }
-
-    fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn names(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.folder.path()).expect("a folder");
-        let mut names: Vec<String> =
-            entries.map(|entry| entry.expect("an entry").file_name().display().to_string()).collect();
-        names.sort();
-        names
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(program());
-        command.args(line.split(' ')).args(["--dir", self.cluster.dir()]).current_dir(self.folder.path());
-        command
-    }
-
-    fn types(&self, line: &str) -> Ran {
-        run(&mut self.command(line))
-    }
-
-    /// Runs the command that `event show` names.
-    fn paste_next(&self) -> Ran {
-        let shown = self.types("event show -o json").expect(0).json();
-        let line = format!("{} --yes", shown["next_command"].as_str().expect("a command"));
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", &line]).env("PATH", path(program().parent().expect("a folder")));
-        run(shell.current_dir(self.folder.path()))
-    }
-
-    fn add_sponsor(&self, id: u32) {
-        let order = format!("{id},{id},Sponsor {id},ESC-{id},logo,10,20.00,,,fixed,,2016-01-25\n");
-        let budget = fs::read_to_string(self.file("gala.csv")).expect("a budget");
-        fs::write(self.file("gala.csv"), budget + &order).expect("written");
-    }
-
-    fn win(&self, user: u64) -> u64 {
-        self.cluster.win_and_open("a1", "b1", &self.cluster.user(user)).fen
-    }
-}
+use super::desk::{AMEND, Desk, FINISH, LAUNCH};
 
 #[test]
 fn dry_runs_refusals_and_repeats_change_nothing() {
@@ -146,7 +84,11 @@ fn a_script_gets_from_the_launch_to_the_deletion_by_fields_alone() {
     assert_eq!(finished["totals"]["credited_fen"], won);
     let shown = desk.types("event show -o json").expect(0).json();
     assert_eq!(shown["next"], finished["next"]);
-    follow(&shown["next"], "--yes --accept unreleased --reason paid-by-hand");
+    assert_eq!(shown["next"]["command"], "refund show");
+    desk.types("payout by-hand --build build --yes").expect(0);
+    desk.types("refund transferred --build build --sponsor 1 --reference T-1 --yes").expect(0);
+    let finished = follow(&error["next"], "--yes");
+    follow(&finished["next"], "--yes");
     let shown = desk.types("event show gala -o json").expect(0).json();
     assert_eq!(shown["state"], "deleted");
     assert!(shown["next"].is_null(), "{shown}");
@@ -172,22 +114,14 @@ fn a_finish_that_waits_for_a_day_or_a_bank_says_so_and_goes_on_when_repeated() {
     desk.paste_next().expect(0);
     desk.types(FINISH).says(6, &["hongbao payout import result.xlsx --build build --dir"]);
     assert_eq!(desk.cluster.json("event show")["refunded_fen"], 0);
-    pay_all(&desk.file("orders.xlsx"), &desk.file("result.xlsx"));
+    desk.answer("orders.xlsx", "paid");
     desk.paste_next().expect(0);
     desk.paste_next().says(0, &["is finished"]);
     assert_eq!(desk.cluster.json("event show")["paid_fen"], won);
-    desk.types("event show").says(0, &["hongbao event delete --build build --archive gala-closing/gala.hba"]);
-}
-
-/// Answers an export as a bank that has paid every order.
-fn pay_all(orders: &Path, result: &Path) {
-    let mut sheets = super::cells::read(orders);
-    let (_, rows) = &mut sheets[0];
-    let status = rows[0].iter().position(|head| head == "status").expect("a column for the result");
-    for row in &mut rows[1..] {
-        row[status] = "paid".to_owned();
-    }
-    super::cells::write(result, &sheets);
+    desk.types("event show").says(0, &["hongbao refund show --build build"]);
+    desk.types("refund transferred --build build --sponsor 1 --reference T-1 --yes").expect(0);
+    let delete = "hongbao event delete --build build --archive gala-closing/gala.hba";
+    desk.types("event show").says(0, &["Keep it until", delete]);
 }
 
 #[test]

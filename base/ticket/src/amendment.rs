@@ -150,6 +150,16 @@ pub struct Deposit {
     pub amount_fen: Fen,
 }
 
+/// Money that an amendment moves from one of a sponsor's batches to another. No cash moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Move {
+    pub sponsor_id: u32,
+    pub from: BatchId,
+    pub to: BatchId,
+    pub amount_fen: Fen,
+}
+
 /// The value of a term of the plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -181,6 +191,9 @@ pub struct Changes {
     pub packets: Vec<PacketChange>,
     /// By batch.
     pub deposits: Vec<Deposit>,
+    /// By the batch that gains. Only manifests of format 5 have any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
     pub terms: Vec<TermChange>,
 }
 

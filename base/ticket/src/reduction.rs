@@ -70,7 +70,7 @@ impl Changes {
             self.packets.iter().cloned().map(|it| PacketChange { before: it.after, after: it.before, ..it });
         let terms =
             self.terms.iter().cloned().map(|it| TermChange { before: it.after, after: it.before, ..it });
-        Changes { packets: packets.collect(), deposits: Vec::new(), terms: terms.collect() }
+        Changes { packets: packets.collect(), terms: terms.collect(), ..Changes::default() }
     }
 }
 

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use world::UnixMs;
 
-use crate::amendment::{Changes, Deposit, PacketChange, Packets, Term, TermChange};
+use crate::amendment::{Changes, Deposit, Move, PacketChange, Packets, Term, TermChange};
 use crate::campaign::{Campaign, Picture, Prize};
 use crate::digest::Digest;
-use crate::id::SlotNo;
+use crate::id::{BatchId, SlotNo};
 use crate::manifest::{BatchEntry, FileEntry, Manifest, WindowEntry};
+use crate::money::Fen;
 use crate::term::{Bounds, TermName};
 
 /// Checks that `after` is an amendment of `before`, whose file has this digest, and that it states its changes.
@@ -23,8 +24,8 @@ pub fn check(before: &Manifest, digest: Digest, after: &Manifest) -> Result<(), 
     let (next_file, next_slot) = before.next_numbers();
     let keeps_batch = |was: &BatchEntry| {
         after.batch(was.batch).is_some_and(|is| {
-            let is_funded = was.amount_fen <= is.amount_fen && was.count <= is.count;
-            is_funded && (was.sponsor_id, was.kind) == (is.sponsor_id, is.kind)
+            let keeps_count = was.count <= is.count || is.amount_fen < was.amount_fen;
+            keeps_count && (was.sponsor_id, was.kind) == (is.sponsor_id, is.kind)
         })
     };
     let files_follow = after.files.iter().all(|file| match before.file(file.entry.no) {
@@ -47,8 +48,8 @@ pub fn check(before: &Manifest, digest: Digest, after: &Manifest) -> Result<(), 
             "it changes the event's identity, limits or grace period",
         ),
         (
-            before.batches.iter().all(keeps_batch),
-            "it takes money from a batch, or changes its sponsor or kind",
+            before.batches.iter().all(keeps_batch) && Funding::between(before, after).spare.is_empty(),
+            "it takes money from a sponsor, or changes a batch's sponsor or kind",
         ),
         (files_follow, "it alters a file, or uses a file's number again"),
         (slots_follow, "it renames a slot, or uses a slot's number again"),
@@ -90,11 +91,8 @@ pub fn files_only_in<'a>(one: &'a Manifest, other: &'a Manifest) -> impl Iterato
 
 /// Returns the difference between two editions. It is stored in manifests, so its wording is frozen.
 pub fn changes(before: &Manifest, after: &Manifest) -> Changes {
-    Changes {
-        packets: packets(before, after),
-        deposits: deposits(before, after),
-        terms: terms(before, after),
-    }
+    let Funding { deposits, moves, .. } = Funding::between(before, after);
+    Changes { packets: packets(before, after), deposits, moves, terms: terms(before, after) }
 }
 
 fn packets(before: &Manifest, after: &Manifest) -> Vec<PacketChange> {
@@ -119,21 +117,56 @@ fn packets(before: &Manifest, after: &Manifest) -> Vec<PacketChange> {
     cells.into_values().filter(|cell| cell.before != cell.after).collect()
 }
 
-fn deposits(before: &Manifest, after: &Manifest) -> Vec<Deposit> {
-    let deposit = |batch: &BatchEntry| {
-        let funded = before.batch(batch.batch).map(|was| was.amount_fen).unwrap_or_default();
-        let amount_fen = batch.amount_fen.checked_sub(funded).filter(|added| !added.is_zero())?;
-        let sponsor = batch.sponsor.clone();
-        Some(Deposit {
-            batch_code: batch.batch_code.clone(),
-            sponsor_code: batch.sponsor_code.clone(),
-            batch: batch.batch,
-            sponsor_id: batch.sponsor_id,
-            sponsor,
-            amount_fen,
-        })
-    };
-    after.batches.iter().filter_map(deposit).collect()
+/// The sources of the money that batches gain from one edition to the next.
+#[derive(Default)]
+struct Funding {
+    deposits: Vec<Deposit>,
+    moves: Vec<Move>,
+    /// Money that a batch has lost and no other has gained, by sponsor and batch.
+    spare: BTreeMap<(u32, BatchId), Fen>,
+}
+
+impl Funding {
+    /// Covers each gain with what the sponsor's other batches have lost. Only the rest is a deposit.
+    fn between(before: &Manifest, after: &Manifest) -> Funding {
+        let earlier = |batch: &BatchEntry| before.batch(batch.batch).map_or(Fen::ZERO, |was| was.amount_fen);
+        let mut funding = Funding::default();
+        for batch in after.batches.iter().filter(|batch| batch.amount_fen < earlier(batch)) {
+            let lost = earlier(batch).checked_sub(batch.amount_fen).expect("it is lower");
+            funding.spare.insert((batch.sponsor_id, batch.batch), lost);
+        }
+        for batch in &after.batches {
+            let gained = batch.amount_fen.checked_sub(earlier(batch)).unwrap_or_default();
+            let amount_fen = funding.move_to(batch, gained);
+            if amount_fen.is_zero() {
+                continue;
+            }
+            funding.deposits.push(Deposit {
+                batch_code: batch.batch_code.clone(),
+                sponsor_code: batch.sponsor_code.clone(),
+                batch: batch.batch,
+                sponsor_id: batch.sponsor_id,
+                sponsor: batch.sponsor.clone(),
+                amount_fen,
+            });
+        }
+        funding
+    }
+
+    /// Moves spare money to a batch, and returns what it still lacks.
+    fn move_to(&mut self, batch: &BatchEntry, mut lacking: Fen) -> Fen {
+        let sponsor_id = batch.sponsor_id;
+        self.spare.retain(|(owner, from), spare| {
+            let amount_fen = if *owner == sponsor_id { lacking.min(*spare) } else { Fen::ZERO };
+            if !amount_fen.is_zero() {
+                self.moves.push(Move { sponsor_id, from: *from, to: batch.batch, amount_fen });
+                lacking = lacking.checked_sub(amount_fen).expect("it is the lesser");
+                *spare = spare.checked_sub(amount_fen).expect("it is the lesser");
+            }
+            !spare.is_zero()
+        });
+        lacking
+    }
 }
 
 fn terms(before: &Manifest, after: &Manifest) -> Vec<TermChange> {

@@ -120,6 +120,9 @@ pub struct NodeReport {
     /// True if the node's partitions can store batches.
     #[serde(default)]
     pub knows_batches: bool,
+    /// True if the node reads cash books, and builds that move money between a sponsor's batches.
+    #[serde(default)]
+    pub knows_cash: bool,
     /// The numbers of data groups and of partitions, which a node that holds only some cannot be asked to count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_counts: Option<[u32; 2]>,

@@ -15,6 +15,8 @@ pub mod finish;
 pub mod follow;
 pub mod launch;
 pub mod next;
+mod payable;
+pub mod unpaid;
 pub mod wait;
 
 use futures_util::future::LocalBoxFuture;

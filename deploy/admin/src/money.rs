@@ -3,6 +3,7 @@
 //! Invariant: only the build directory that its event names moves money.
 
 pub mod archive;
+pub mod cash;
 pub mod catch_up;
 mod credit;
 pub mod deletion;

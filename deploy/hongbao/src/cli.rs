@@ -7,6 +7,7 @@ mod amend;
 mod amendments;
 mod archive;
 mod audit;
+mod cash;
 mod catch_up;
 mod cluster;
 mod console;

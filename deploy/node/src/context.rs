@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use ticket::digest::Digest;
 use ticket::edition::Edition;
 use ticket::id::BuildId;
-use ticket::manifest::{MANIFEST_FORMAT_CAMPAIGN, Manifest, Roster};
+use ticket::manifest::{MANIFEST_FORMAT_CAMPAIGN, MANIFEST_FORMAT_MOVES, Manifest, Roster};
 use ticket::sign::VerifyingKey;
 use tokio::sync::watch;
 use world::blocking::off_the_scheduler;
@@ -42,7 +42,7 @@ use crate::payouts::rules::Build;
 use crate::peers::node_list::NodeList;
 use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Links;
-use crate::peers::upgraded::{Answers, CAMPAIGNS, EDITIONS, MOVES, PURSES};
+use crate::peers::upgraded::{Answers, CAMPAIGNS, CASH, EDITIONS, MOVES, PURSES};
 use crate::process::storage::Storage;
 use crate::tally::ClaimCache;
 
@@ -159,6 +159,10 @@ impl AdminContext {
 
     /// Checks that every node can read this manifest and its roster.
     pub(crate) async fn check_format(&self, manifest: &Manifest) -> Result<()> {
+        if manifest.format >= MANIFEST_FORMAT_MOVES {
+            let answers = CASH.ask(&self.connected()).await;
+            return CASH.check(&*self.kv, &answers, "moves of money between a sponsor's rows").await;
+        }
         if manifest.format < MANIFEST_FORMAT_CAMPAIGN {
             return Ok(());
         }

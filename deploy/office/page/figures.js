@@ -14,7 +14,7 @@ const RISKS = ['repeated', 'finding', 'accepted', 'returned', 'paid_after_all', 
 /** Figures that count payments. */
 const PAYMENTS = ['orders', 'repeated', 'paid', 'refused', 'returned', 'paid_after_all', 'stated'];
 /** Figures whose text begins with a code. */
-const CODED = ['backend', 'accepted', 'finding'];
+const CODED = ['backend', 'way', 'accepted', 'finding'];
 /** @type {[word: string, ms: number][]} */
 const UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000]];
 

@@ -14,6 +14,7 @@ use std::path::Path;
 
 use jiff::civil::Date;
 use payment::amended::AmendmentSummary;
+use payment::cash::{Fact, Returns};
 use payment::ledger::{AccountKind, Ledger};
 use payment::payout::store::{self, Purses};
 use payment::payout::sums::Sums;
@@ -29,7 +30,7 @@ use world::UnixMs;
 
 use self::beancount::Names;
 pub use self::postings::Kind;
-use self::postings::{Account, Balances, Transaction, paid_parts, post};
+use self::postings::{Account, Balances, PaidPart, Transaction, paid_parts, post};
 use crate::error::{Result, damaged};
 use crate::headers;
 use crate::source::Source;
@@ -99,8 +100,13 @@ impl Totals {
     }
 
     /// Returns the balances that the books keep themselves.
-    fn balances(&self, manifest: &Manifest) -> Balances {
-        let mut balances = Balances::from([(Account::Cash, -i128::from(self.payouts.paid.get()))]);
+    fn balances(&self, source: &Source) -> Balances {
+        let manifest = &source.manifest;
+        let Returns { transferred_fen, taken_back_fen, .. } = source.cash.returns(None, Fen::ZERO);
+        let by_hand = source.cash.paid_by_hand().unwrap_or_default();
+        let gone =
+            [self.payouts.paid, by_hand, transferred_fen, taken_back_fen].map(|fen| i128::from(fen.get()));
+        let mut balances = Balances::from([(Account::Cash, -gone.iter().sum::<i128>())]);
         for (account, fen) in self.accounts.iter() {
             // An amendment that was taken back leaves empty accounts.
             if fen == 0 && manifest.batch(account.batch).is_none() {
@@ -127,10 +133,11 @@ pub async fn export(source: &Source, out: &Path, kind: LedgerKind, detail: bool)
     let last_open = journal.add_packets().await?;
     journal.add_refunds(&before.accounts, last_open)?;
     journal.add_payouts().await?;
+    journal.add_cash_book()?;
     journal.write_sums()?;
 
     let equals_books = before == Totals::read(source).await?;
-    let closing = if equals_books { before.balances(&source.manifest) } else { Balances::new() };
+    let closing = if equals_books { before.balances(source) } else { Balances::new() };
     if let Some((account, _)) =
         closing.iter().find(|(it, fen)| journal.balances.get(it).unwrap_or(&0) != *fen)
     {
@@ -156,15 +163,35 @@ enum Sink {
     Beancount(TextFile),
 }
 
+/// Date, kind, debited and credited batch, and reference.
+type SumKey = (Date, Kind, [BatchId; 2], String);
+
+/// Returns what a batch had before any amendment; `None` if the manifest contradicts itself.
+fn first_deposit(manifest: &Manifest, batch: &BatchEntry) -> Option<Fen> {
+    let mut fen = batch.amount_fen;
+    for changes in manifest.amendments.iter().rev().map(|amendment| &amendment.changes) {
+        for moved in changes.moves.iter().filter(|moved| moved.from == batch.batch) {
+            fen = fen.checked_add(moved.amount_fen)?;
+        }
+        for moved in changes.moves.iter().filter(|moved| moved.to == batch.batch) {
+            fen = fen.checked_sub(moved.amount_fen)?;
+        }
+        for deposit in changes.deposits.iter().filter(|deposit| deposit.batch == batch.batch) {
+            fen = fen.checked_sub(deposit.amount_fen)?;
+        }
+    }
+    Some(fen)
+}
+
 /// The transactions of one build, on their way into a file.
 struct Journal<'a> {
     source: &'a Source,
     batches: BTreeMap<BatchId, &'a BatchEntry>,
     names: Names,
     sink: Sink,
-    /// Fen that wait to be written as sums; `None` if every transaction is written at once. The text is the
-    /// reference of a deposit, so that each amendment's stays a transaction of its own.
-    sums: Option<BTreeMap<(Date, Kind, BatchId, String), u64>>,
+    /// Fen that wait to be written as sums; `None` if every transaction is written at once. Each amendment and each entry
+    /// of the cash book keeps its reference, and so stays a transaction of its own.
+    sums: Option<BTreeMap<SumKey, u64>>,
     balances: Balances,
     totals: BTreeMap<Kind, u64>,
     written: u64,
@@ -209,11 +236,7 @@ impl<'a> Journal<'a> {
         let first_slot = self.source.manifest.slots.first().map(|slot| slot.start_ms).unwrap_or_default();
         let undated = self.date(first_slot)?;
         for batch in &self.source.manifest.batches {
-            let later =
-                self.source.manifest.amendments.iter().flat_map(|amendment| &amendment.changes.deposits);
-            let mut later = later.filter(|deposit| deposit.batch == batch.batch);
-            let first =
-                later.try_fold(batch.amount_fen, |rest, deposit| rest.checked_sub(deposit.amount_fen));
+            let first = first_deposit(&self.source.manifest, batch);
             let excess = || damaged(format!("the amendments deposit more than batch {} has", batch.batch));
             let date = batch.funded_on.parse().unwrap_or(undated);
             self.add(Transaction::sum(date, Kind::Funded, batch.batch, first.ok_or_else(excess)?))?;
@@ -232,6 +255,10 @@ impl<'a> Journal<'a> {
             for deposit in &amendment.changes.deposits {
                 let sum = Transaction::sum(date, Kind::Funded, deposit.batch, deposit.amount_fen);
                 self.add(Transaction { reference: amendment.id.to_string(), ..sum })?;
+            }
+            for moved in &amendment.changes.moves {
+                let sum = Transaction::sum(date, Kind::Moved, moved.from, moved.amount_fen);
+                self.add(Transaction { to: moved.to, reference: amendment.id.to_string(), ..sum })?;
             }
         }
         Ok(())
@@ -272,8 +299,7 @@ impl<'a> Journal<'a> {
             for purse in page {
                 let user = purse.release.login.to_string();
                 for part in paid_parts(&purse) {
-                    let sum = Transaction::sum(self.date(part.at)?, Kind::Paid, part.batch, part.amount);
-                    self.add(Transaction { reference: part.order.to_string(), user: user.clone(), ..sum })?;
+                    self.add_paid_part(part, &user)?;
                 }
                 for (credit, share) in purse.shares() {
                     let sum = Transaction::sum(deadline, Kind::Lapsed, credit.packet.batch, share.lapsed);
@@ -283,6 +309,52 @@ impl<'a> Journal<'a> {
                         ..sum
                     })?;
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a part of a payment or a return. A return names its payment: by the order's id or, in a sum, by its day.
+    fn add_paid_part(&mut self, part: PaidPart, user: &str) -> Result<()> {
+        let kind = if part.returns.is_some() { Kind::Returned } else { Kind::Paid };
+        let sum = Transaction::sum(self.date(part.at)?, kind, part.batch, part.amount);
+        match part.returns.filter(|_| self.sums.is_some()) {
+            Some(paid_ms) => {
+                self.add(Transaction { reference: format!("paid on {}", self.date(paid_ms)?), ..sum })
+            }
+            None => self.add(Transaction { reference: part.order.to_string(), user: user.to_owned(), ..sum }),
+        }
+    }
+
+    /// Adds what finance has paid itself, on the days on which it was booked.
+    fn add_cash_book(&mut self) -> Result<()> {
+        for entry in self.source.cash.entries() {
+            let (kind, amount) = match &entry.fact {
+                Fact::Way { .. } | Fact::Export { .. } | Fact::BankFile(_) => continue,
+                Fact::PaidByHand { fen } => (Kind::Paid, *fen),
+                Fact::Transferred(settlement) => (Kind::Transferred, settlement.fen),
+                Fact::TakenBack(settlement) => (Kind::TakenBack, settlement.fen),
+            };
+            let settlement = entry.fact.settlement();
+            let date = self.date(entry.booked_ms)?;
+            let mut undivided = amount;
+            for batch in &self.source.manifest.batches {
+                if settlement.is_some_and(|settlement| settlement.sponsor_id != batch.sponsor_id) {
+                    continue;
+                }
+                let empty = Transaction::sum(date, kind, batch.batch, Fen::ZERO);
+                let owed = -self.balances.get(&empty.debit()).copied().unwrap_or_default();
+                let amount = undivided.min(Fen::new(u64::try_from(owed).unwrap_or_default()));
+                undivided = undivided.checked_sub(amount).expect("it is the lesser");
+                let reference = settlement.map(|settlement| settlement.reference.clone()).unwrap_or_default();
+                self.add(Transaction { amount, reference, ..empty })?;
+            }
+            if !undivided.is_zero() {
+                return Err(damaged(format!(
+                    "the cash book has {undivided} yuan more as {} than the books owe; after a restore, finish the \
+                     event again",
+                    kind.name()
+                )));
             }
         }
         Ok(())
@@ -300,18 +372,22 @@ impl<'a> Journal<'a> {
         let total = self.totals.entry(kind).or_default();
         *total = total.checked_add(amount.get()).ok_or_else(|| damaged("the books' amounts overflow"))?;
         self.last_date = self.last_date.max(date);
-        let reference = if kind == Kind::Funded { transaction.reference.clone() } else { String::new() };
+        // A packet's and an order's transactions have a user, and are added up without their ids.
+        let reference =
+            if transaction.user.is_empty() { transaction.reference.clone() } else { String::new() };
         match &mut self.sums {
             // It is a part of the total, so it fits.
-            Some(sums) => *sums.entry((date, kind, batch, reference)).or_default() += amount.get(),
+            Some(sums) => {
+                *sums.entry((date, kind, [batch, transaction.to], reference)).or_default() += amount.get()
+            }
             None => self.write(&transaction)?,
         }
         Ok(())
     }
 
     fn write_sums(&mut self) -> Result<()> {
-        for ((date, kind, batch, reference), fen) in self.sums.take().unwrap_or_default() {
-            self.write(&Transaction { reference, ..Transaction::sum(date, kind, batch, Fen::new(fen)) })?;
+        for ((date, kind, [batch, to], reference), fen) in self.sums.take().unwrap_or_default() {
+            self.write(&Transaction { to, reference, ..Transaction::sum(date, kind, batch, Fen::new(fen)) })?;
         }
         Ok(())
     }
@@ -339,7 +415,7 @@ impl<'a> Journal<'a> {
                 Cell::Yuan(debit),
                 Cell::Yuan(credit),
                 Cell::Text(sponsor),
-                Cell::Own(&transaction.reference),
+                Cell::Text(&transaction.reference),
                 Cell::Text(&transaction.user),
             ])?;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use kvsvr::api::Kv;
+use payment::cash::CashBook;
 use payment::payout::mandate::{self, Mandate, MandateError};
 use payment::winners::Winners;
 use queue::api::Queue;
@@ -26,8 +27,9 @@ pub struct Source {
     pub queue: Arc<dyn Queue>,
     /// True if users can still open packets of this build, or will be able to.
     pub is_running: bool,
-    /// True if `cluster.toml` names a back end for payouts.
+    /// True unless finance pays the winners by hand.
     pub has_backend: bool,
+    pub cash: CashBook,
     /// The cluster's time at the start of the export, or of the archive.
     pub now: UnixMs,
 }

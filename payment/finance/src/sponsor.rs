@@ -4,12 +4,14 @@
 //! text stays text in both.
 
 mod changes;
+pub mod deposits;
 mod document;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use payment::amended::SlotChange;
+use payment::cash::{self, Entry, Fact, Returns};
 use payment::refund::{self, Payouts, Shares, SponsorShares};
 use serde::Serialize;
 use ticket::amendment::{Packets, TermChange};
@@ -51,6 +53,10 @@ pub struct Statement {
     taken_from_users: Vec<UsersLoss>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cut_by_operators: Vec<String>,
+    #[serde(flatten)]
+    pub returns: Returns,
+    /// The part of the deposit that an earlier version may have counted twice.
+    pub doubtful_fen: Fen,
     /// True if all of the sponsor's money is paid or goes back, so that no figure will change.
     pub is_final: bool,
     pub files: [PathBuf; 2],
@@ -71,7 +77,7 @@ pub async fn export(
     let period = period(source, event.as_ref());
     for statement in &statements {
         let head = statement.head(source, &period);
-        let mut figures = statement.figures();
+        let mut figures = statement.figures(source);
         figures.extend(statement.amendments.iter().flat_map(|change| change_lines(change, source)));
         figures.extend(statement.taken_from_users.iter().flat_map(|loss| loss_lines(loss, source)));
         let cuts = statement.cut_by_operators.iter().cloned();
@@ -165,6 +171,8 @@ async fn read(
             amendments,
             taken_from_users: losses.clone(),
             cut_by_operators: cuts.unwrap_or_default(),
+            returns: source.cash.returns(Some(id), cash::returned(&money.shares)),
+            doubtful_fen: deposits::doubtful(manifest, &source.cash, id),
             is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
             files: ["xlsx", "html"].map(|ending| out.join(file_stem(manifest, id)).with_extension(ending)),
             money,
@@ -264,7 +272,7 @@ impl Statement {
         lines
     }
 
-    fn figures(&self) -> Vec<Line> {
+    fn figures(&self, source: &Source) -> Vec<Line> {
         let Shares { funded, credited, refunded, payouts, .. } = self.money.shares;
         let mut lines = vec![
             Line::packets("Funded", "出资", funded),
@@ -277,6 +285,9 @@ impl Statement {
                 lines.push(Line::part("not yet paid", "尚未支付", unpaid));
                 lines.push(Line::part("lapsed, and due to you", "逾期未领，应退还", lapsed));
             }
+            None if source.cash.paid_by_hand().is_some() => {
+                lines.push(Line::part("paid to users by the organiser", "已由主办方付给用户", credited.fen));
+            }
             None => lines.push(Line::part("credited to users", "已记入用户", credited.fen)),
         }
         lines.push(Line::part("not yet confirmed", "待核对", rest(self.opened, &[credited]).fen));
@@ -286,8 +297,16 @@ impl Statement {
             "未拆开，尚未结算",
             rest(funded, &[self.opened, refunded]),
         ));
-        let returned = Line::part("Due to you in all", "应退还合计", self.returned());
-        lines.push(Line { is_part: false, ..returned });
+        lines.extend(source.cash.entries().into_iter().filter_map(|entry| self.entry_line(entry, source)));
+        let due = Line::part("Due to you in all", "应退还合计", self.returns.due_fen);
+        lines.push(Line { is_part: false, ..due });
+        if !self.doubtful_fen.is_zero() {
+            lines.push(Line::part(
+                "to be checked: may never have been paid in",
+                "待核实：可能并未实际出资",
+                self.doubtful_fen,
+            ));
+        }
         for PageViews { page, promised, shown } in &self.exposures {
             lines
                 .push(Line { count: Some(*shown), ..Line::text("Page shown", "页面曝光", page.clone()) });
@@ -302,10 +321,19 @@ impl Statement {
         lines
     }
 
-    /// Returns all that goes back to the sponsor: the refund and the lapsed money.
+    /// Returns the line of an entry of the cash book, if that concerns this sponsor.
+    fn entry_line(&self, entry: &Entry, source: &Source) -> Option<Line> {
+        let settlement = entry.fact.settlement().filter(|it| it.sponsor_id == self.money.sponsor_id)?;
+        let detail = format!("{}, {}", shown_time(source, entry.booked_ms), settlement.reference);
+        let line = match entry.fact {
+            Fact::Transferred(_) => Line::text("Less: transferred to you", "减：已退还", detail),
+            _ => Line::text("Less: deposit that never arrived", "减：未到账的出资", detail),
+        };
+        Some(Line { amount: Some(settlement.fen), ..line })
+    }
+
+    /// Returns all that was booked to go back to the sponsor: the refund and the lapsed money.
     pub fn returned(&self) -> Fen {
-        let Shares { refunded, payouts, .. } = self.money.shares;
-        let lapsed = payouts.map(|payouts| payouts.lapsed).unwrap_or_default();
-        refunded.fen.checked_add(lapsed).expect("parts of a budget")
+        cash::returned(&self.money.shares)
     }
 }

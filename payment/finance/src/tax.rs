@@ -1,24 +1,25 @@
 //! Lists what each winner was paid in one month, with the tax that the organiser bears on it.
 //!
-//! Invariant: each paid order counts in one month, that of its result in the event's time zone. So the net of all
-//! months is what was paid.
+//! Invariant: a payment counts in the month of its result, in the event's time zone, and stays there. If it comes back
+//! in a later month, that month has a negative line which names the first. So all months add up to what winners kept.
 //!
 //! Not here: the winners' names and identity numbers, which hongbao does not store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
 use jiff::civil::Date;
-use payment::payout::purse::{Order, OrderState};
+use payment::payout::purse::movement::Movement;
+use payment::payout::purse::{OrderState, Purse};
 use payment::payout::store::Purses;
 use payment::restored;
 use serde::Serialize;
 use sheet::table::{Cell, Column, FileKind, Layout};
 use sheet::words::narrow;
 use ticket::campaign::TaxRate;
-use ticket::money::{self, Fen};
+use ticket::money::Fen;
 use world::UnixMs;
 
 use crate::error::{Result, damaged};
@@ -71,9 +72,12 @@ pub struct Exported {
     pub month: String,
     pub rate: String,
     pub winners: u64,
-    pub net_fen: Fen,
-    pub gross_fen: Fen,
-    pub tax_fen: Fen,
+    /// These three are negative if more came back than was paid.
+    pub net_fen: i64,
+    pub gross_fen: i64,
+    pub tax_fen: i64,
+    /// The tax on payments of earlier months that came back in this one, by those months. `tax_fen` is lower by it.
+    pub returned_tax_fen: BTreeMap<String, i64>,
     pub other_months_fen: Fen,
     /// Money in orders of this month or an earlier one that have no result yet.
     pub sending_fen: Fen,
@@ -82,20 +86,18 @@ pub struct Exported {
     pub is_cut_by_restore: bool,
 }
 
-/// Returns the months in which winners were paid.
+/// Returns the months in which winners were paid, or payments came back.
 pub async fn months(source: &Source) -> Result<BTreeSet<Month>> {
     let mut months = BTreeSet::new();
     let mut purses = Purses::new(&*source.kv, source.manifest.build);
     while let Some(page) = purses.next_page().await? {
-        let paid =
-            page.iter().flat_map(|purse| &purse.orders).filter(|order| order.state == OrderState::Paid);
-        let times = paid.filter_map(|order| source.local(order.concluded_ms?));
+        let times = page.iter().flat_map(Purse::movements).filter_map(|movement| source.local(movement.at));
         months.extend(times.map(|time| Month(time.date().first_of_month())));
     }
     Ok(months)
 }
 
-/// Writes one line for each winner who was paid in the month.
+/// Writes one line for each winner who was paid in the month, and one for each earlier month of which money came back.
 pub async fn export(
     source: &Source,
     out: &Path,
@@ -122,54 +124,96 @@ pub async fn export(
     let mut purses = Purses::new(&*source.kv, build);
     while let Some(page) = purses.next_page().await? {
         for purse in page {
-            let line = sums.add(&purse.orders, month, &month_of, rate);
-            let [net, gross, tax] = line.ok_or_else(|| damaged("the books' amounts overflow"))?;
-            if net.is_zero() {
-                continue;
+            let lines = sums.add(&purse, month, &month_of, rate);
+            for Line { month, net, tax } in lines.ok_or_else(|| damaged("the books' amounts overflow"))? {
+                file.add(&[
+                    Cell::Text(&purse.release.login.to_string()),
+                    Cell::SignedYuan(net),
+                    Cell::SignedYuan(net + tax),
+                    Cell::SignedYuan(tax),
+                    Cell::SignedFen(net),
+                    Cell::SignedFen(net + tax),
+                    Cell::SignedFen(tax),
+                    Cell::Own(&month.to_string()),
+                    Cell::Text(&source.name),
+                ])?;
             }
-            file.add(&[
-                Cell::Text(&purse.release.login.to_string()),
-                Cell::Yuan(net),
-                Cell::Yuan(gross),
-                Cell::Yuan(tax),
-                Cell::Number(net.get()),
-                Cell::Number(gross.get()),
-                Cell::Number(tax.get()),
-                Cell::Own(&sums.month),
-                Cell::Text(&source.name),
-            ])?;
         }
     }
     file.publish()?;
     Ok(sums)
 }
 
+/// A winner's line: the change of what he or she has kept of one month's payments, and of the tax on that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Line {
+    month: Month,
+    net: i64,
+    tax: i64,
+}
+
+type MonthOf<'a> = &'a dyn Fn(UnixMs) -> Option<Month>;
+
+/// Returns what a winner has kept of each month's payments after these movements; `None` if a sum overflows.
+fn kept<'a>(
+    movements: impl Iterator<Item = &'a Movement>,
+    month_of: MonthOf<'_>,
+) -> Option<BTreeMap<Month, Fen>> {
+    let mut kept: BTreeMap<Month, Fen> = BTreeMap::new();
+    for Movement { at, amount, returns, .. } in movements {
+        let sum = kept.entry(month_of(returns.unwrap_or(*at))?).or_default();
+        *sum = if returns.is_some() { sum.checked_sub(*amount) } else { sum.checked_add(*amount) }?;
+    }
+    Some(kept)
+}
+
+/// Returns the lines of one month. A month's tax is rounded once, also after a part of it has come back.
+fn lines(movements: &[Movement], month: Month, month_of: MonthOf<'_>, rate: TaxRate) -> Option<Vec<Line>> {
+    let before = kept(movements.iter().filter(|movement| month_of(movement.at) < Some(month)), month_of)?;
+    let after = kept(movements.iter().filter(|movement| month_of(movement.at) <= Some(month)), month_of)?;
+    let rise = |from: Fen, to: Fen| to.get().checked_signed_diff(from.get());
+    let mut lines = Vec::new();
+    for (month, is) in after {
+        let was = before.get(&month).copied().unwrap_or_default();
+        if was != is {
+            lines.push(Line { month, net: rise(was, is)?, tax: rise(rate.tax_on(was)?, rate.tax_on(is)?)? });
+        }
+    }
+    Some(lines)
+}
+
 impl Exported {
-    /// Adds one winner's orders, and returns their net, gross and tax in the month; `None` if a sum overflows.
+    /// Adds one winner's purse, and returns its lines; `None` if a sum overflows.
     fn add(
         &mut self,
-        orders: &[Order],
+        purse: &Purse,
         month: Month,
-        month_of: &dyn Fn(UnixMs) -> Option<Month>,
+        month_of: MonthOf<'_>,
         rate: TaxRate,
-    ) -> Option<[Fen; 3]> {
-        let mut net = Fen::ZERO;
-        for order in orders {
+    ) -> Option<Vec<Line>> {
+        for order in &purse.orders {
             let sum = match order.state {
-                OrderState::Paid if order.concluded_ms.and_then(month_of) == Some(month) => &mut net,
-                OrderState::Paid => &mut self.other_months_fen,
+                OrderState::Paid if order.concluded_ms.and_then(month_of) != Some(month) => {
+                    &mut self.other_months_fen
+                }
                 OrderState::Open if month_of(order.made_ms) <= Some(month) => &mut self.sending_fen,
-                OrderState::Open | OrderState::Refused => continue,
+                _ => continue,
             };
             *sum = sum.checked_add(order.amount)?;
         }
-        let tax = rate.tax_on(net)?;
-        let gross = money::sum([net, tax])?;
-        self.winners += u64::from(!net.is_zero());
-        self.net_fen = self.net_fen.checked_add(net)?;
-        self.gross_fen = self.gross_fen.checked_add(gross)?;
-        self.tax_fen = self.tax_fen.checked_add(tax)?;
-        Some([net, gross, tax])
+        let lines = lines(&purse.movements(), month, month_of, rate)?;
+        for line in &lines {
+            self.net_fen = self.net_fen.checked_add(line.net)?;
+            self.gross_fen = self.gross_fen.checked_add(line.net.checked_add(line.tax)?)?;
+            self.tax_fen = self.tax_fen.checked_add(line.tax)?;
+            if line.month == month {
+                self.winners += 1;
+            } else {
+                let returned = self.returned_tax_fen.entry(line.month.to_string()).or_default();
+                *returned = returned.checked_sub(line.tax)?;
+            }
+        }
+        Some(lines)
     }
 }
 
@@ -187,32 +231,46 @@ mod tests {
         }
     }
 
-    #[test]
-    fn only_orders_that_were_paid_in_the_month_are_taxed_and_their_sum_is_rounded_once() {
-        // Here a time is the number of its month.
+    /// Returns month, net and tax of the lines of one month of 2027. Here a time is the number of its month.
+    fn lines_of(month: u64, movements: &[(u64, u64, Option<u64>)]) -> Vec<(String, i64, i64)> {
         let month_of = |at: UnixMs| format!("2027-{}", at.0).parse::<Month>().ok();
-        let order = |fen, state, concluded: Option<u64>| Order {
+        let movement = |&(at, fen, returns): &(u64, u64, Option<u64>)| Movement {
+            order: 0,
+            at: UnixMs(at),
             amount: Fen::new(fen),
-            by_file: false,
-            made_ms: UnixMs(1),
-            state,
-            concluded_ms: concluded.map(UnixMs),
+            returns: returns.map(UnixMs),
         };
-        let orders = [
-            order(7, OrderState::Paid, Some(1)),
-            order(50, OrderState::Refused, Some(2)),
-            order(50, OrderState::Paid, Some(2)),
-            order(30, OrderState::Paid, Some(2)),
-            order(9, OrderState::Open, None),
-        ];
-        let mut sums = Exported::default();
-        let line = sums.add(
-            &orders,
-            "2027-02".parse().expect("a month"),
-            &month_of,
-            TaxRate::try_from(2_000_u32).expect("a rate"),
+        let movements: Vec<Movement> = movements.iter().map(movement).collect();
+        let rate = TaxRate::try_from(2_000_u32).expect("a rate");
+        let lines = lines(&movements, month_of(UnixMs(month)).expect("a month"), &month_of, rate);
+        lines.expect("small sums").iter().map(|line| (line.month.to_string(), line.net, line.tax)).collect()
+    }
+
+    #[test]
+    fn only_payments_of_the_month_are_taxed_and_their_sum_is_rounded_once() {
+        let paid = [(1, 7, None), (2, 50, None), (2, 30, None), (3, 9, None)];
+        assert_eq!(lines_of(2, &paid), [("2027-02".to_owned(), 80, 20)]);
+    }
+
+    #[test]
+    fn a_return_leaves_the_filed_month_as_it_was_and_names_it() {
+        let paid_again = [(1, 80, None), (2, 80, Some(1)), (2, 80, None)];
+        assert_eq!(lines_of(1, &paid_again), [("2027-01".to_owned(), 80, 20)]);
+        assert_eq!(
+            lines_of(2, &paid_again),
+            [("2027-01".to_owned(), -80, -20), ("2027-02".to_owned(), 80, 20)]
         );
-        assert_eq!(line, Some([80, 100, 20].map(Fen::new)));
-        assert_eq!([sums.other_months_fen, sums.sending_fen].map(Fen::get), [7, 9]);
+    }
+
+    #[test]
+    fn a_payment_that_comes_back_in_its_own_month_has_no_line() {
+        assert_eq!(lines_of(1, &[(1, 80, None), (1, 80, Some(1))]), []);
+    }
+
+    #[test]
+    fn the_months_add_up_to_the_tax_on_what_was_kept() {
+        let halved = [(1, 50, None), (1, 50, None), (2, 50, Some(1))];
+        let tax = |month, movements| lines_of(month, movements).iter().map(|(.., tax)| tax).sum::<i64>();
+        assert_eq!(tax(1, &halved) + tax(2, &halved), tax(1, &halved[..1]));
     }
 }

@@ -10,6 +10,7 @@ mod event_sheets;
 mod fairness;
 mod findings;
 mod forgery;
+mod moves;
 mod overview;
 mod own_money;
 mod shown;

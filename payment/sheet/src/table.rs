@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
 use serde::{Serialize, Serializer};
-use ticket::money::Fen;
+use ticket::money::{Fen, plain_yuan};
 use world::disk::{Disk, Draft, RealDisk};
 
 use self::csv_text::cell;
@@ -39,6 +39,10 @@ pub enum Cell<'a> {
     Number(u64),
     /// Money, shown in yuan with two decimals.
     Yuan(Fen),
+    /// Fen that may be negative, shown as a whole number.
+    SignedFen(i64),
+    /// Fen that may be negative, shown in yuan with two decimals.
+    SignedYuan(i64),
 }
 
 /// Mark by which Excel and WPS know that a CSV file is UTF-8.
@@ -79,6 +83,8 @@ impl<'a> Cell<'a> {
             Cell::Own(text) => text.into(),
             Cell::Number(number) => number.to_string().into(),
             Cell::Yuan(fen) => fen.to_string().into(),
+            Cell::SignedFen(fen) => fen.to_string().into(),
+            Cell::SignedYuan(fen) => plain_yuan(fen).into(),
         };
         match text {
             Cow::Borrowed(text) => text.as_bytes().into(),
@@ -94,6 +100,8 @@ impl Serialize for Cell<'_> {
             Cell::Text(text) | Cell::Own(text) => serializer.serialize_str(text),
             Cell::Number(number) => serializer.serialize_u64(*number),
             Cell::Yuan(fen) => serializer.collect_str(fen),
+            Cell::SignedFen(fen) => serializer.serialize_i64(*fen),
+            Cell::SignedYuan(fen) => serializer.serialize_str(&plain_yuan(*fen)),
         }
     }
 }
@@ -294,6 +302,10 @@ impl Sheets {
                     sheet.write_string_with_format(row, column, text, &self.text)?
                 }
                 Cell::Number(number) => sheet.write_number(row, column, exact(number)?)?,
+                Cell::SignedFen(fen) => sheet.write_number(row, column, signed(fen)?)?,
+                Cell::SignedYuan(fen) => {
+                    sheet.write_number_with_format(row, column, signed(fen)? / FEN_PER_YUAN, &self.yuan)?
+                }
                 Cell::Yuan(fen) => sheet.write_number_with_format(
                     row,
                     column,
@@ -312,6 +324,10 @@ fn exact(number: u64) -> Result<f64, XlsxError> {
         return Err(XlsxError::ParameterError(format!("{number} has too many digits for a spreadsheet")));
     }
     Ok(number as f64)
+}
+
+fn signed(number: i64) -> Result<f64, XlsxError> {
+    exact(number.unsigned_abs()).map(|size| if number < 0 { -size } else { size })
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ use world::mutant::{Mutant, armed};
 use crate::books::purse::command::{Conclusion, PurseCommand};
 use crate::books::purse::hold::Review;
 use crate::books::purse::id::{OrderId, PurseId, due_key, sums_key};
+use crate::books::purse::movement::{REVERSED_MAX, Reversed};
 use crate::books::purse::sums::GroupSums;
 use crate::books::purse::{Note, NoteKind, ORDERS_MAX, Order, OrderState, Purse, Release};
 use crate::books::refusal::Refusal;
@@ -71,10 +72,17 @@ pub(super) fn decide(state: &dyn State, command: &[u8]) -> Verdict<Decision> {
         PurseCommand::Lapse { total, .. } => lapse(&mut purse, total)?,
         PurseCommand::Recover(image) => recover(&mut purse, &image)?,
         PurseCommand::Reduce { id, amount } => reduce(&mut purse, id, amount)?,
-        PurseCommand::Correct { id, concluded_ms, conclusion, at } => {
-            correct(&mut purse, id, concluded_ms, conclusion, at)?
+        PurseCommand::Correct { id, concluded_ms, conclusion, at, keeps_history } => {
+            let change = correct(&mut purse, id, concluded_ms, conclusion, at)?;
+            if keeps_history && !matches!(change, Change::None) {
+                purse.reversed.insert(Reversed { order: id.number, concluded_ms });
+            }
+            change
         }
     };
+    if purse.reversed.len() > REVERSED_MAX {
+        return Err(Refusal::PurseChanged { user: purse.release.login.into() });
+    }
     let answer = if answers_with_purse { purse.encode() } else { Bytes::new() };
     Ok(Decision { answer, ..store(state, id, Some(&before), purse, change)? })
 }

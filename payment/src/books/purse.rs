@@ -4,6 +4,7 @@
 //!   purse     format 1 | release | lapsed 8 | requested 1 | listed 1 | place 8 | note | count 2 | orders
 //!             format 2 goes on: count 2 | numbers of corrected orders, 2 each | written off 1 | write-off, if so
 //!             format 3 goes on from there: hold, as in `hold.rs`
+//!             format 4 goes on from format 2: held 1 | hold, if so | reversed results, as in `movement.rs`
 //!   release   build 16 | login | count 2 | credits | signature 64
 //!   credit    batch 2 | serial 6 | slot 2 | fen 4
 //!   order     fen 8 | by file 1 | made 8 | state 1: 1 open, 2 paid, 3 refused | concluded 8, 0 while open
@@ -21,6 +22,7 @@ pub mod command;
 pub mod hold;
 pub mod id;
 mod join;
+pub mod movement;
 pub mod sums;
 pub(crate) mod wire;
 pub mod write_off;
@@ -38,11 +40,13 @@ use world::text::one_line;
 
 use self::hold::Hold;
 use self::id::{OrderId, PurseId};
+use self::movement::Reversed;
 use self::sums::Sums;
 use self::wire::{get_array, get_fen, get_flag, get_text, get_time, put_count, put_text};
 use self::write_off::WriteOff;
 
-pub const FORMAT: u8 = 3;
+pub const FORMAT: u8 = 4;
+const HELD_FORMAT: u8 = 3;
 const CORRECTED_FORMAT: u8 = 2;
 const FIRST_FORMAT: u8 = 1;
 const DOMAIN: &str = "hongbao/release";
@@ -269,6 +273,9 @@ pub struct Purse {
     /// Numbers of the orders whose result a bank's later answer has changed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub corrected: BTreeSet<u16>,
+    /// The results that corrections have replaced. Version 0.3.0 kept none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub reversed: BTreeSet<Reversed>,
     /// Money that a lost cluster paid for packets which the restored books lack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub write_off: Option<WriteOff>,
@@ -292,6 +299,7 @@ impl Purse {
             release,
             orders: Vec::new(),
             corrected: BTreeSet::new(),
+            reversed: BTreeSet::new(),
             write_off: None,
             lapsed: Fen::ZERO,
             is_requested: false,
@@ -380,8 +388,10 @@ impl Purse {
     /// Returns the oldest format that can hold this purse.
     fn format(&self) -> u8 {
         let has_new_note = self.note_kind().is_some_and(NoteKind::needs_upgrade);
-        if self.hold.is_some() {
+        if !self.reversed.is_empty() {
             FORMAT
+        } else if self.hold.is_some() {
+            HELD_FORMAT
         } else if has_new_note || !self.corrected.is_empty() || self.write_off.is_some() {
             CORRECTED_FORMAT
         } else {
@@ -406,7 +416,13 @@ impl Purse {
             bytes.put_u8(self.write_off.is_some().into());
             self.write_off.iter().for_each(|write_off| write_off.write(&mut bytes));
         }
+        if self.format() == FORMAT {
+            bytes.put_u8(self.hold.is_some().into());
+        }
         self.hold.iter().for_each(|hold| hold.write(&mut bytes));
+        if self.format() == FORMAT {
+            Reversed::write_all(&self.reversed, &mut bytes);
+        }
         bytes.into()
     }
 
@@ -428,11 +444,24 @@ impl Purse {
         let corrected = numbers.collect::<Option<BTreeSet<u16>>>()?;
         let is_written_off = format >= CORRECTED_FORMAT && get_flag(&mut bytes)?;
         let write_off = if is_written_off { Some(WriteOff::read(&mut bytes)?) } else { None };
-        let hold = if format == FORMAT { Some(Hold::read(&mut bytes)?) } else { None };
-        if !bytes.is_empty() {
+        let is_held = format == HELD_FORMAT || (format == FORMAT && get_flag(&mut bytes)?);
+        let hold = if is_held { Some(Hold::read(&mut bytes)?) } else { None };
+        let reversed = if format == FORMAT { Reversed::read_all(&mut bytes)? } else { BTreeSet::new() };
+        if !bytes.is_empty() || reversed.iter().any(|result| !corrected.contains(&result.order)) {
             return None;
         }
-        let purse = Purse { release, orders, corrected, write_off, lapsed, is_requested, note, hold, place };
+        let purse = Purse {
+            release,
+            orders,
+            corrected,
+            reversed,
+            write_off,
+            lapsed,
+            is_requested,
+            note,
+            hold,
+            place,
+        };
         if purse.format() != format {
             return None;
         }

@@ -131,6 +131,12 @@ impl Settings {
         }
     }
 
+    /// Returns the `configured` settings if they are for this back end, and else its defaults.
+    pub fn for_backend(configured: Option<&Settings>, backend: Backend) -> Settings {
+        let own = configured.filter(|settings| settings.backend == backend);
+        own.cloned().unwrap_or_else(|| Settings::new(backend))
+    }
+
     /// Returns the limits that are set, and the back end's defaults for the others.
     pub fn limits(&self) -> Limits {
         let default = match self.backend {

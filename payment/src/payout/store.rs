@@ -20,6 +20,8 @@ use crate::keyspace;
 
 /// Key of the record which says that every node reads purses of format 2, and the commands that write them.
 pub const UPGRADED_KEY: &str = "hongbao/knows-corrections";
+/// Key of the record which says that every node reads cash books, manifests of format 5 and purses of format 4.
+pub const KNOWS_CASH_KEY: &str = "hongbao/knows-cash";
 pub const NOT_UPGRADED: &str =
     "not all nodes run a version of hongbao that can correct payouts; upgrade and start them all first";
 const PURSES_PER_CALL: usize = 1_000;
@@ -104,20 +106,31 @@ pub async fn is_upgraded(kv: &dyn Kv) -> Result<bool, KvError> {
     Ok(kv.get(UPGRADED_KEY.as_bytes()).await?.is_some())
 }
 
+/// Returns true if no node runs version 0.3.0 or an earlier one.
+pub async fn knows_cash(kv: &dyn Kv) -> Result<bool, KvError> {
+    Ok(kv.get(KNOWS_CASH_KEY.as_bytes()).await?.is_some())
+}
+
 /// Executes commands, and returns their answers in order. Every command is safe to repeat.
 pub async fn execute(kv: &dyn Kv, commands: &[PurseCommand]) -> Vec<Result<Bytes, KvError>> {
     if !commands.iter().any(PurseCommand::needs_upgrade) {
         return send(kv, commands).await;
     }
-    let readable = match is_upgraded(kv).await {
-        Ok(true) => Ok(commands.to_vec()),
-        Ok(false) => commands.iter().map(for_old_nodes).collect(),
-        Err(error) => Err(error),
-    };
-    match readable {
+    match readable(kv, commands).await {
         Ok(commands) => send(kv, &commands).await,
         Err(error) => vec![Err(error); commands.len()],
     }
+}
+
+/// Returns the commands in the form that every node can read.
+async fn readable(kv: &dyn Kv, commands: &[PurseCommand]) -> Result<Vec<PurseCommand>, KvError> {
+    if !is_upgraded(kv).await? {
+        return commands.iter().map(for_old_nodes).collect();
+    }
+    if commands.iter().any(PurseCommand::has_history) && !knows_cash(kv).await? {
+        return Ok(commands.iter().cloned().map(PurseCommand::without_history).collect());
+    }
+    Ok(commands.to_vec())
 }
 
 /// Returns the command that has the effect which version 0.2.0 would have had.

@@ -35,10 +35,12 @@ pub struct Asked<'a> {
     /// Batches that the script gives no share of the other slots.
     pub without_share: &'a BTreeSet<BatchId>,
     pub carries_over: bool,
+    /// The sponsor of each batch that any budget has named.
+    pub sponsors: &'a BTreeMap<BatchId, u32>,
 }
 
-/// Judges the packets of the amended build, and returns its plan. A sponsor has funded the most that any of
-/// its budgets named.
+/// Judges the packets of the amended build, and returns its plan. A sponsor has funded the highest total that its
+/// orders have needed at one time.
 pub fn plan(asked: &Asked<'_>, packets: Vec<Packet>) -> Plan {
     let minted = check(asked, &packets);
     let mut funded: BTreeMap<BatchId, Order> = BTreeMap::new();
@@ -47,8 +49,35 @@ pub fn plan(asked: &Asked<'_>, packets: Vec<Packet>) -> Plan {
         most.count = most.count.max(order.count);
         most.amount = most.amount.max(order.amount);
     }
+    move_spare_money(asked, &packets, &mut funded);
     let packets = packets.into_iter().map(|packet| (packet.id, packet)).collect();
     Plan { build: asked.base.build, orders: funded.into_values().collect(), packets, minted }
+}
+
+/// Lowers the batches, the first one first, until no sponsor has more than it had before or needs now.
+fn move_spare_money(asked: &Asked<'_>, packets: &[Packet], funded: &mut BTreeMap<BatchId, Order>) {
+    let needed = |batch: BatchId| match asked.orders.iter().find(|order| order.batch == batch) {
+        Some(order) => (order.count, order.amount.get()),
+        None => {
+            let kept = packets.iter().filter(|packet| packet.id.batch == batch);
+            (kept.clone().count() as u64, kept.map(|packet| packet.amount.get()).sum())
+        }
+    };
+    for sponsor in asked.sponsors.values().collect::<BTreeSet<_>>() {
+        let is_own = |order: &&Order| asked.sponsors.get(&order.batch) == Some(sponsor);
+        let had: u64 = asked.base.orders.iter().filter(is_own).map(|order| order.amount.get()).sum();
+        let own: Vec<Order> = funded.values().filter(is_own).copied().collect();
+        let needs: u64 = own.iter().map(|order| needed(order.batch).1).sum();
+        let mut excess = own.iter().map(|order| order.amount.get()).sum::<u64>() - had.max(needs);
+        for order in own {
+            let (needed_count, needed_fen) = needed(order.batch);
+            let moved = excess.min(order.amount.get() - needed_fen);
+            excess -= moved;
+            let amount = Fen::new(order.amount.get() - moved);
+            let count = if moved > 0 && amount.get() == needed_fen { needed_count } else { order.count };
+            funded.insert(order.batch, Order { count, amount, ..order });
+        }
+    }
 }
 
 fn check(asked: &Asked<'_>, packets: &[Packet]) -> Verdict {
@@ -144,6 +173,7 @@ mod tests {
                 begun: &[SlotNo(0)].into(),
                 without_share: &BTreeSet::new(),
                 carries_over,
+                sponsors: &[(BatchId(1), 1)].into(),
             },
             packets.to_vec(),
         )

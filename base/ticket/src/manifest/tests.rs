@@ -179,7 +179,7 @@ fn check_signed_text(text: &str, words: &str) {
 #[test]
 fn signed_nonsense_is_refused_by_what_is_wrong_with_it() {
     check_signed_text("{", "it cannot be read");
-    check_signed_text(r#"{"format":5,"new":1}"#, "its format is 5");
+    check_signed_text(r#"{"format":6,"new":1}"#, "its format is 6");
     check_signed_text(r#"{"format":1}"#, "it cannot be read: missing field");
     let good = String::from_utf8(encode(&manifest())).expect("JSON");
     let unknown = good.replacen("{", "{\"surprise\":1,", 1);

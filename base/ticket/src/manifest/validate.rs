@@ -208,7 +208,7 @@ fn validate_slots(slots: &[SlotEntry], is_amended: bool) -> Result<(), String> {
 
 fn validate_campaign(format: u32, campaign: Option<&Campaign>) -> Result<(), String> {
     let Some(campaign) = campaign else { return Ok(()) };
-    ensure!(format == MANIFEST_FORMAT_CAMPAIGN, "format {format} cannot hold a campaign");
+    ensure!(format >= MANIFEST_FORMAT_CAMPAIGN, "format {format} cannot hold a campaign");
     campaign.validate()
 }
 
@@ -219,7 +219,7 @@ fn validate_periods(
     is_amended: bool,
 ) -> Result<(), String> {
     let expected = if is_amended { MANIFEST_FORMAT_AMENDED } else { format_for(limits) };
-    let fits = format == expected || format == MANIFEST_FORMAT_CAMPAIGN;
+    let fits = format == expected || format >= MANIFEST_FORMAT_CAMPAIGN;
     ensure!(fits, "format {format} does not fit its limits for slots and days");
     let numbers = slots.iter().map(|slot| usize::from(slot.slot.0) + 1).max().unwrap_or(0);
     let days = if limits.claims_per_day_max.is_some() { numbers } else { 0 };

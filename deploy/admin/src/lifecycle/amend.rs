@@ -5,8 +5,11 @@
 use std::path::{Path, PathBuf};
 
 use kvsvr::api::KvError;
+use payment::cash::Way;
+use payment::payout::settings::Settings;
 use ticket::succession::touched_slots;
 
+use super::payable::Demand;
 use super::{Pending, Procedure};
 use crate::api::{EventOutcome, EventReport};
 use crate::error::Result;
@@ -60,10 +63,12 @@ impl<'a> Procedure<'a> {
             let is_new = report.active()?.manifest != self.build.digest;
             if is_new {
                 let would = amend::amend(self.connected, &self.amend_request(true).await?).await?;
+                let steps = self.amend_steps(base).await?;
+                self.check_still_payable(base, [&report, &would.report], &steps).await?;
                 self.frontend.review(&self, &would.report).await?;
                 let shown =
                     AgendaOptions { warnings: self.frontend.input_warnings(), ..AgendaOptions::default() };
-                self.obtain_approval(&self.amend_steps(base).await?, &shown).await?;
+                self.obtain_approval(&steps, &shown).await?;
                 self.step("switching to the amendment");
             }
             let mut outcome = EventOutcome { report, changed: false, warnings: Vec::new() };
@@ -79,6 +84,32 @@ impl<'a> Procedure<'a> {
             }
             Ok(outcome)
         })
+    }
+
+    /// Refuses an amendment after which winners could not be paid in time.
+    async fn check_still_payable(
+        &self,
+        base: &BuildDir,
+        [is, would]: [&EventReport; 2],
+        steps: &[AgendaStep],
+    ) -> Result<()> {
+        let Some(configured) = &self.connected.cluster.payout else { return Ok(()) };
+        let manifest = &self.build.manifest;
+        let delay = self.money.delay(None).await?;
+        let before = Demand::of(is.active()?, &base.manifest, delay, is.now_ms);
+        let demand = Demand::of(would.active()?, manifest, delay, would.now_ms);
+        if !demand.exceeds(&before) {
+            return Ok(());
+        }
+        let Some(signed) = self.treasury().terms_in_force().await? else {
+            let follows = steps.iter().any(|step| matches!(step, AgendaStep::Follow(_)));
+            let way = self.treasury().way().await?.unwrap_or(Way::Through(configured.backend));
+            let Way::Through(backend) = way else { return Ok(()) };
+            let settings = Settings::for_backend(Some(configured), backend);
+            return demand.check_before_payouts(&settings, follows, &manifest.timezone);
+        };
+        let settings = Settings::for_backend(Some(configured), signed.terms.backend);
+        demand.check_against(&signed.terms, &settings, &manifest.timezone)
     }
 
     async fn amend_request(&self, dry_run: bool) -> Result<AmendRequest> {

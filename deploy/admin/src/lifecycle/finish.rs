@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use payment::archive::Archive;
+use payment::cash::Way;
 use payment::events::Backlog;
 use payment::payout::mandate::Scope;
+use payment::payout::settings::Settings;
 use payment::reconcile::{FindingKind, Report};
 use ticket::control::{EventRecord, EventState};
 use ticket::money::yuan;
@@ -18,7 +20,7 @@ use world::UnixMs;
 use world::poll::Poll;
 
 use super::wait::{Unpaid, Wait};
-use super::{Notice, Pending, Procedure};
+use super::{Notice, Pending, Procedure, unpaid};
 use crate::api::{EventRequest, Step};
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event;
@@ -69,6 +71,8 @@ pub struct FinishPlan {
     /// Time for reviews after the last open.
     pub delay: Duration,
     pub is_refunded: bool,
+    /// The limits of the payouts; `None` if the winners are only credited, and finance pays them by hand.
+    pub pay_limits: Option<PayLimits>,
 }
 
 pub enum FinishOutcome {
@@ -124,7 +128,16 @@ impl<'a> Procedure<'a> {
             let opens_until = grace_end.or(event.opens_until_ms).unwrap_or(now);
             let is_refunded = self.money.is_refunded().await?;
             let delay = self.money.delay(options.delay).await?;
-            Ok(FinishPlan { event, now, closes: grace_end.is_some(), opens_until, delay, is_refunded })
+            let pay_limits = self.pay_limits().await?;
+            Ok(FinishPlan {
+                event,
+                now,
+                closes: grace_end.is_some(),
+                opens_until,
+                delay,
+                is_refunded,
+                pay_limits,
+            })
         })
     }
 
@@ -147,8 +160,8 @@ impl<'a> Procedure<'a> {
 
     fn try_finish(self, options: &'a FinishOptions) -> Pending<'a, FinishOutcome> {
         Box::pin(async move {
-            Box::pin(self.approve_and_close(options)).await?;
-            let mut report = match Box::pin(self.reconcile_when_settled(options)).await? {
+            let pays = Box::pin(self.approve_and_close(options)).await?.is_some();
+            let mut report = match Box::pin(self.reconcile_when_settled(options, pays)).await? {
                 Ok(report) => report,
                 Err(wait) => return Ok(FinishOutcome::Waiting(wait)),
             };
@@ -156,7 +169,7 @@ impl<'a> Procedure<'a> {
                 return Ok(FinishOutcome::Stopped { report, objection });
             }
             // Accepted findings need an approval of their own.
-            while let Err(refusal) = Box::pin(self.release(&mut report, options)).await {
+            while let Err(refusal) = Box::pin(self.release(&mut report, options, pays)).await {
                 self.frontend.await_approval(&self, refusal).await?;
             }
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
@@ -179,18 +192,30 @@ impl<'a> Procedure<'a> {
     }
 
     /// Returns the limits of the build's payouts; `None` if its winners are only credited.
-    pub fn pay_limits(&self) -> Option<PayLimits> {
-        PayLimits::of(self.connected, self.build).filter(|_| self.build.check_deployable().is_ok())
+    async fn pay_limits(&self) -> Result<Option<PayLimits>> {
+        let configured = self.connected.cluster.payout.as_ref();
+        let backend = match (self.treasury().way().await?, configured) {
+            _ if self.build.check_deployable().is_err() => return Ok(None),
+            (Some(Way::ByHand), _) | (None, None) => return Ok(None),
+            (Some(Way::Through(backend)), _) => backend,
+            (None, Some(settings)) => {
+                self.treasury().check_unpaid().await?;
+                settings.backend
+            }
+        };
+        let days = Settings::for_backend(configured, backend).deadline_days();
+        Ok(Some(PayLimits { ceiling: self.build.manifest.amount_fen, deadline_ms: None, days }))
     }
 
-    async fn approve_and_close(&self, options: &FinishOptions) -> Result<()> {
+    /// Returns the limits of the payouts, as the plan does.
+    async fn approve_and_close(&self, options: &FinishOptions) -> Result<Option<PayLimits>> {
         let grace_ms = options.grace_ms;
         let plan = self.plan_finish(options).await?;
         if plan.event.state == EventState::Ended {
-            return Ok(());
+            return Ok(plan.pay_limits);
         }
         let mut steps = Vec::from_iter(plan.closes.then_some(AgendaStep::Close { grace_ms }));
-        steps.push(self.pay_limits().map_or(AgendaStep::Credit, AgendaStep::Release));
+        steps.push(plan.pay_limits.map_or(AgendaStep::Credit, AgendaStep::Release));
         steps.push(AgendaStep::Refund);
         let shorter_delay_ms = self.money.shorter_delay_ms(self.connected, plan.delay).await?;
         self.obtain_approval(&steps, &AgendaOptions { shorter_delay_ms, ..AgendaOptions::default() }).await?;
@@ -203,24 +228,28 @@ impl<'a> Procedure<'a> {
             let request = EventRequest { build: Some(event.build), reason: self.reason.to_owned(), ..close };
             event::change(self.connected, request).await?;
         }
-        Ok(())
+        Ok(plan.pay_limits)
     }
 
     /// Waits for the grace period, the queue and the reviews, and reconciles. Returns a wait that takes too long.
-    async fn reconcile_when_settled(&self, options: &FinishOptions) -> Result<Result<Box<Report>, Wait>> {
+    async fn reconcile_when_settled(
+        &self,
+        options: &FinishOptions,
+        pays: bool,
+    ) -> Result<Result<Box<Report>, Wait>> {
         let patience = options.patience;
         let mut opens = 0;
         for _ in 0..RECONCILES_MAX {
             if let Some(wait) = self.wait_while(patience, &|| self.unsettled()).await? {
                 return Ok(Err(wait));
             }
-            if let Some(wait) = Box::pin(self.await_review(options)).await? {
+            if pays && let Some(wait) = Box::pin(self.await_review(options)).await? {
                 return Ok(Err(wait));
             }
             self.await_follower(patience.min(FOLLOWER_ENDS_WITHIN)).await?;
             self.step("reconciling");
             let money = self.money.clone();
-            let money = if self.pay_limits().is_some() { money.for_release() } else { money };
+            let money = if pays { money.for_release() } else { money };
             let report = money.reconcile(self.connected).await?;
             if Gap::of(&report) != Some(Gap::Queued) {
                 return Ok(Ok(Box::new(report)));
@@ -233,7 +262,7 @@ impl<'a> Procedure<'a> {
     /// Waits until the last packet has had its time for a review. Returns the wait if that takes too long.
     async fn await_review(&self, options: &FinishOptions) -> Result<Option<Wait>> {
         let delay = self.money.delay(options.delay).await?;
-        if delay.is_zero() || self.pay_limits().is_none() {
+        if delay.is_zero() {
             return Ok(None);
         }
         if let Some((payouts, _)) = self.payouts().await?
@@ -277,9 +306,9 @@ impl<'a> Procedure<'a> {
         Ok(self.payouts().await?.is_some_and(|(payouts, now)| may_release(&payouts, now)))
     }
 
-    async fn release(&self, report: &mut Report, options: &FinishOptions) -> Result<()> {
+    async fn release(&self, report: &mut Report, options: &FinishOptions, pays: bool) -> Result<()> {
         let accept = options.accept.clone();
-        if self.pay_limits().is_none() {
+        if !pays {
             self.step("crediting the winners");
             return self
                 .money
@@ -380,8 +409,10 @@ impl<'a> Procedure<'a> {
 
     fn unpaid(self) -> Pending<'a, Option<(Wait, UnixMs)>> {
         Box::pin(async move {
-            let Some((payouts, now)) = self.payouts().await? else { return Ok(None) };
-            Ok(Wait::of_payouts(&payouts, now).map(|wait| (wait, now)))
+            let report = payout::report(self.connected).await?;
+            let kv = &*self.money.sources().kv;
+            let wait = unpaid::read(self.connected, kv, &report, self.build.manifest.build).await?;
+            Ok(wait.map(|wait| (wait, report.now_ms)))
         })
     }
 

@@ -16,9 +16,10 @@ use ticket::digest::Digest;
 pub use self::directory::{Found, LaunchInputs, judge_existing, load_existing};
 pub use self::reuse::Refusal;
 pub use self::rules::{check_may_follow, check_timetable, check_vacant, nodes_per_zone};
+use super::payable::Demand;
 use super::{Notice, Pending, Procedure};
 use crate::api::history::EventList;
-use crate::api::{Accept, EventOutcome};
+use crate::api::{Accept, EventOutcome, EventReport};
 use crate::connection::Connected;
 use crate::doctor;
 use crate::error::{ErrorKind, OpError, Reason, Result};
@@ -94,6 +95,7 @@ impl<'a> Procedure<'a> {
             }
             self.check_health().await?;
             let would = self.activate(options, true).await?;
+            self.check_payable(&would.report, options)?;
             self.frontend.review(&self, &would.report).await?;
 
             let mut steps = vec![AgendaStep::Activate { accept: options.accept.clone() }];
@@ -141,6 +143,14 @@ impl<'a> Procedure<'a> {
             self.obtain_approval(&[follow], &shown).await?;
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
+    }
+
+    /// Refuses an event whose winners could not be paid in time.
+    fn check_payable(&self, would: &EventReport, options: &LaunchOptions) -> Result<()> {
+        let Some(settings) = &self.connected.cluster.payout else { return Ok(()) };
+        let manifest = &self.build.manifest;
+        let demand = Demand::of(would.active()?, manifest, options.delay, would.now_ms);
+        demand.check_before_payouts(settings, options.follows, &manifest.timezone)
     }
 
     /// Runs the checks of `doctor`. `Unhealthy` unless the cluster is ready for the build.

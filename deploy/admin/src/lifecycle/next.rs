@@ -1,10 +1,48 @@
 //! Chooses the next command in an event's life. Pure.
+//!
+//! Invariant: a deletion is advised only once every fen has reached a winner or a sponsor.
 
 use std::path::Path;
+
+use ticket::id::BuildId;
+use ticket::money::Fen;
+use world::UnixMs;
 
 use crate::advice::{Command, Next};
 use crate::api::history::{EventDetails, EventSummary, Stage};
 use crate::lifecycle::wait::Wait;
+
+/// The money of a refunded event that has not reached its owner, apart from what its payouts wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Remains {
+    /// Credited money that was never released.
+    pub unreleased: Fen,
+    /// Money that finance has to pay to winners, or has not booked yet.
+    pub to_pay_by_hand: Fen,
+    /// Money that finance has to transfer to sponsors, or has not booked yet.
+    pub to_transfer: Fen,
+    /// The deadline of the payouts. A payment that comes back can be booked only while the event is kept.
+    pub returns_until: Option<UnixMs>,
+}
+
+impl Remains {
+    /// Returns what is assumed of an event whose cash book cannot be read: that nothing is booked.
+    pub fn unknown(event: &EventSummary) -> Remains {
+        Remains { to_transfer: event.funds.refunded_fen, ..Remains::default() }
+    }
+
+    /// Returns the command for a refunded event that has an archive.
+    pub fn step(&self, build: BuildId, archive: &Path) -> Next {
+        if !self.unreleased.is_zero() {
+            return Command::ReconcileRun.of(build).with(["--release"]);
+        }
+        if !self.to_pay_by_hand.is_zero() || !self.to_transfer.is_zero() {
+            return Command::RefundShow.of(build);
+        }
+        let delete = Command::EventDelete.of(build).with(["--archive", &archive.to_string_lossy()]);
+        Next { not_before_ms: self.returns_until, ..delete }
+    }
+}
 
 /// Returns an event's id. An event that version 0.1.0 replaced has only its build.
 pub fn id_of(event: &EventSummary) -> String {
@@ -25,7 +63,12 @@ pub fn wait(details: &EventDetails, unpaid: Option<Wait>) -> Option<Wait> {
 
 /// Returns the command that moves an event on; `None` once it is deleted. `archive` is its archive, if the caller
 /// has one.
-pub fn step(details: &EventDetails, wait: Option<Wait>, archive: Option<&Path>) -> Option<Next> {
+pub fn step(
+    details: &EventDetails,
+    wait: Option<Wait>,
+    remains: Remains,
+    archive: Option<&Path>,
+) -> Option<Next> {
     let event = &details.summary;
     let id = id_of(event);
     let has_slots_left = event.end_ms > Some(details.now_ms);
@@ -34,9 +77,8 @@ pub fn step(details: &EventDetails, wait: Option<Wait>, archive: Option<&Path>) 
         (Stage::Deleted, ..) => return None,
         (Stage::Paused, ..) if has_slots_left => Command::Resume.with(["--event", &id]),
         (_, Some(Wait::Payouts { cause, .. }), _) => cause.next(event.build),
-        (Stage::Refunded, None, Some(archive)) | (Stage::Deleting, _, Some(archive)) => {
-            delete.with(["--archive", &archive.to_string_lossy()])
-        }
+        (Stage::Refunded, None, Some(archive)) => remains.step(event.build, archive),
+        (Stage::Deleting, _, Some(archive)) => delete.with(["--archive", &archive.to_string_lossy()]),
         (Stage::Deleting, _, None) => delete,
         (Stage::Open | Stage::Paused, ..) => Next::finish_after(event.end_ms, event.build, &id),
         _ => Next::finish_after(None, event.build, &id),

@@ -1,7 +1,10 @@
 //! Decides what the end of an event waits for, and says who can end that wait. Pure.
+//!
+//! Invariant: a lapse is advised only if all that is owed is unpayable.
 
-use payment::payout::settings::Backend;
-use serde::Serialize;
+use payment::payout::mandate::Terms;
+use payment::payout::settings::{Backend, DAY, next_midnight};
+use serde::{Serialize, Serializer};
 use ticket::id::BuildId;
 use ticket::money::Fen;
 use world::UnixMs;
@@ -9,8 +12,12 @@ use world::text::grouped;
 
 use crate::advice::{Command, Next};
 use crate::error::Reason;
+use crate::money::payout::overdue::Overdue;
 use crate::money::payout::{BuildPayouts, unpaid};
-use crate::text::local_time;
+use crate::text::{local_time, rfc3339};
+
+/// Whole days for which a passed deadline is moved.
+const EXTENSION_DAYS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "for", rename_all = "snake_case")]
@@ -35,6 +42,14 @@ pub enum Unpaid {
     /// The deadline has passed, and some orders have no final answer.
     OpenOrders,
     Lapse,
+    /// The deadline has passed, and payers can go on until this new one.
+    #[serde(untagged, serialize_with = "name_extension")]
+    Extension(UnixMs),
+}
+
+/// Writes the cause as a word, like the others. The advised command has the new deadline.
+fn name_extension<S: Serializer>(_: &UnixMs, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str("extension")
 }
 
 impl Unpaid {
@@ -51,6 +66,7 @@ impl Unpaid {
             Unpaid::Paused => Command::PayoutStatus.into(),
             Unpaid::Export => Command::PayoutExport.with(["--out", "orders.xlsx"]),
             Unpaid::BankAnswer => Command::PayoutImport.with(["result.xlsx"]),
+            Unpaid::Extension(deadline) => Command::PayoutExtend.with(["--deadline", &rfc3339(deadline)]),
             Unpaid::Lapse => Command::PayoutLapse.into(),
         }
     }
@@ -62,19 +78,40 @@ impl Unpaid {
             Unpaid::Paused => "Payouts are paused. To see why, run",
             Unpaid::Held => "Their winners are on hold: free them, or let the money lapse. To list them, run",
             Unpaid::Withdrawals => "Their winners have yet to withdraw them. To list those, run",
-            Unpaid::Export => "They are paid by a bank file. To write it, run",
+            Unpaid::Export => "They have to be paid by a bank file. To write it, run",
             Unpaid::BankAnswer => "They wait for the bank. Save its answer as result.xlsx, and run",
             Unpaid::OpenOrders => {
                 "Some orders are still open: close them, or import their results. To list them, run"
             }
-            Unpaid::Lapse => "Move the deadline, pay them by file, or return them to the sponsors with",
+            Unpaid::Extension(_) => "The deadline passed before they were paid. To let payers go on, run",
+            Unpaid::Lapse => {
+                "Their winners are on hold, were refused, or won too little for an order. Unless you can pay \
+                 them by file, return the money to the sponsors with"
+            }
+        }
+    }
+
+    /// Returns the way to pay money whose deadline has passed. `backend` is the one that the nodes have now.
+    fn after_deadline(terms: &Terms, overdue: Overdue, backend: Option<Backend>, now: UnixMs) -> Unpaid {
+        let has_payers = terms.backend != Backend::File && backend == Some(terms.backend);
+        let latest = terms.rider.as_ref().map(|rider| rider.latest_ms);
+        let tonight = next_midnight(now);
+        match latest.filter(|latest| has_payers && !overdue.is_deadline_final && tonight < *latest) {
+            Some(latest) => Unpaid::Extension(tonight.plus(DAY * EXTENSION_DAYS).min(latest)),
+            None => Unpaid::Export,
         }
     }
 }
 
 impl Wait {
-    /// Returns the wait for a build's payouts; `None` once all is paid or has lapsed.
-    pub fn of_payouts(payouts: &BuildPayouts, now: UnixMs) -> Option<Wait> {
+    /// Returns the wait for a build's payouts; `None` once all is paid or has lapsed. `backend` is the one that the
+    /// nodes have now.
+    pub fn of_payouts(
+        payouts: &BuildPayouts,
+        overdue: Overdue,
+        backend: Option<Backend>,
+        now: UnixMs,
+    ) -> Option<Wait> {
         let unpaid_fen = Some(unpaid(&payouts.sums)).filter(|fen| !fen.is_zero())?;
         let terms = payouts.mandate.terms();
         let has_orders = !payouts.sums.sending.is_zero();
@@ -83,7 +120,8 @@ impl Wait {
             _ if payouts.mandate.paused.is_some() => Unpaid::Paused,
             Backend::File if has_orders => Unpaid::BankAnswer,
             _ if is_late && has_orders => Unpaid::OpenOrders,
-            _ if is_late => Unpaid::Lapse,
+            _ if is_late && unpaid_fen <= overdue.unpayable => Unpaid::Lapse,
+            _ if is_late => Unpaid::after_deadline(terms, overdue, backend, now),
             _ if unpaid_fen == payouts.held.fen => Unpaid::Held,
             Backend::File => Unpaid::Export,
             backend if backend.needs_withdrawal() && !has_orders => Unpaid::Withdrawals,
@@ -140,7 +178,7 @@ impl Wait {
 
 #[cfg(test)]
 mod tests {
-    use payment::payout::mandate::Pause;
+    use payment::payout::mandate::{Pause, Rider};
     use payment::payout::sums::Sums;
     use ticket::money::Tally;
 
@@ -155,8 +193,39 @@ mod tests {
     }
 
     fn cause(payouts: &BuildPayouts, now: UnixMs) -> Option<Unpaid> {
-        let Wait::Payouts { cause, .. } = Wait::of_payouts(payouts, now)? else { panic!("another wait") };
+        cause_if(payouts, Overdue::default(), now)
+    }
+
+    fn cause_if(payouts: &BuildPayouts, overdue: Overdue, now: UnixMs) -> Option<Unpaid> {
+        let wait = Wait::of_payouts(payouts, overdue, Some(Backend::Wallet), now)?;
+        let Wait::Payouts { cause, .. } = wait else { panic!("another wait") };
         Some(cause)
+    }
+
+    /// Returns payouts that owe 100 fen, and whose deadline can move by this many days.
+    fn extensible(backend: Backend, days: u32) -> BuildPayouts {
+        let mut payouts = payouts(backend, 100, 0);
+        let latest_ms = next_midnight(DEADLINE).plus(DAY * days);
+        let rider = Rider { revision: 0, title: String::new(), identities: Vec::new(), latest_ms };
+        payouts.mandate.signed.terms.rider = Some(rider);
+        payouts
+    }
+
+    #[test]
+    fn a_passed_deadline_is_moved_as_far_as_the_back_end_allows() {
+        let moved_by = |days: u32| Some(Unpaid::Extension(next_midnight(DEADLINE).plus(DAY * days)));
+        assert_eq!(cause(&extensible(Backend::Wallet, 60), DEADLINE), moved_by(EXTENSION_DAYS));
+        assert_eq!(cause(&extensible(Backend::Wallet, 1), DEADLINE), moved_by(1));
+        assert_eq!(serde_json::json!(moved_by(1)), "extension");
+    }
+
+    #[test]
+    fn what_payers_cannot_pay_any_more_goes_by_file() {
+        let is_final = Overdue { is_deadline_final: true, ..Overdue::default() };
+        assert_eq!(cause_if(&extensible(Backend::Wallet, 60), is_final, DEADLINE), Some(Unpaid::Export));
+        for (backend, days) in [(Backend::Wallet, 0), (Backend::File, 60), (Backend::Alipay, 20)] {
+            assert_eq!(cause(&extensible(backend, days), DEADLINE), Some(Unpaid::Export), "{backend}");
+        }
     }
 
     #[test]
@@ -168,10 +237,15 @@ mod tests {
     }
 
     #[test]
-    fn a_lapse_is_suggested_only_after_the_deadline_and_the_last_order() {
+    fn a_lapse_is_suggested_only_when_nothing_else_can_be_paid() {
         assert_eq!(cause(&payouts(Backend::Wallet, 100, 0), EARLY), Some(Unpaid::Payers));
         assert_eq!(cause(&payouts(Backend::Wallet, 100, 1), DEADLINE), Some(Unpaid::OpenOrders));
-        assert_eq!(cause(&payouts(Backend::Wallet, 100, 0), DEADLINE), Some(Unpaid::Lapse));
+        let with_unpayable = |fen| {
+            let overdue = Overdue { unpayable: Fen::new(fen), ..Overdue::default() };
+            cause_if(&payouts(Backend::Wallet, 100, 0), overdue, DEADLINE)
+        };
+        assert_eq!(with_unpayable(99), Some(Unpaid::Export));
+        assert_eq!(with_unpayable(100), Some(Unpaid::Lapse));
         assert_eq!(cause(&payouts(Backend::Wallet, 0, 0), DEADLINE), None);
     }
 

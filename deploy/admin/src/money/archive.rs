@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::archive::balances::Balances;
 use payment::archive::{self, Archive, ArchiveError, Subject};
+use payment::cash::Way;
 use payment::reconcile::Report;
 use payment::reconcile::journals::issuers;
 use ticket::control::{ENDED_PREFIX, EventRecord, EventState};
@@ -28,6 +29,7 @@ use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::issues::Chunks;
+use crate::money::release::Treasury;
 use crate::money::restored::check_caught_up;
 use crate::money::{Money, gate};
 use crate::text::{finish_hint, title_of};
@@ -151,12 +153,14 @@ pub fn write<'a>(
         let build = &money.build;
         let (key, record) = prepare(money, path).await?;
         let report = money.reconcile(connected).await?;
+        let configured = Way::of(connected.cluster.payout.as_ref().map(|settings| settings.backend));
+        let way = Treasury::with(money.clone(), build).way().await?.unwrap_or(configured);
         let subject = Subject {
             record: record.as_ref(),
             manifest: build.digest,
             findings: gate::kinds_found(&report).iter().map(ToString::to_string).collect(),
             report: &report,
-            has_backend: connected.cluster.payout.is_some(),
+            has_backend: way != Way::ByHand,
         };
         archive::write(sources, subject, &key, path).await.map_err(|error| about(path, error))?;
         open(build, path)
@@ -198,9 +202,13 @@ fn check_replaceable(build: &BuildDir, path: &Path) -> Result<()> {
 pub async fn check_current(archive: &Archive, connected: &Connected, kv: &dyn Kv) -> Result<()> {
     let build = archive.summary().build;
     let is_current = Box::pin(archive::is_current(archive, kv)).await?;
-    ErrorKind::Conflict.unless(is_current, || {
-        format!("the event's books or records have changed since the archive was written: {ARCHIVE_AGAIN}")
-    })?;
+    if !is_current {
+        let message = format!(
+            "the event's books or records have changed since the archive was written: {ARCHIVE_AGAIN}"
+        );
+        let finish = Next::finish_after(None, build, &archive.summary().event);
+        return Err(OpError::new(ErrorKind::Conflict, message).advising(finish));
+    }
     let keys = issuers(kv, build).await?;
     let mut others = Chunks::list(connected, kv, build, archive.chunks()?).await?;
     while let Some((name, bytes)) = others.fetch().await {

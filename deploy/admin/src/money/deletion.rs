@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use access::records;
 use kvsvr::api::Kv;
 use payment::archive::{Archive, SignedSummary, Summary};
+use payment::cash::CashBook;
 use payment::deletion;
 use payment::payout::mandate::{Mandate, mandate_key};
 use payment::payout::settings::next_midnight;
@@ -66,7 +67,7 @@ pub struct Clearance {
 /// A request that meets every condition.
 pub struct Deletable {
     pub summary: Summary,
-    /// Credited money that was never released for payment.
+    /// Credited money that was neither released for payment nor booked as paid by hand.
     pub unreleased: Fen,
 }
 
@@ -97,7 +98,8 @@ impl DeleteRequest {
                 .because(Reason::ArchiveOutdated { build })
                 .advising(Command::EventArchive.of(build)));
         }
-        let unreleased = balances.unreleased();
+        let by_hand = CashBook::read(kv, build).await?.paid_by_hand().unwrap_or_default();
+        let unreleased = balances.unreleased().checked_sub(by_hand).unwrap_or_default();
         if !unreleased.is_zero() {
             self.check_unreleased(kv, &summary, &event, unreleased, now).await?;
         }
@@ -125,9 +127,9 @@ impl DeleteRequest {
         let build = summary.build;
         if !self.accept.contains(UNRELEASED) {
             let message = format!(
-                "{fen} yuan of event {event} were credited but never released for payment: pay them with \
-                 `hongbao reconcile run --release`. If the winners were paid in another way, add --accept \
-                 {UNRELEASED} and your reason as --reason"
+                "{fen} yuan of event {event} were credited but never released for payment. If finance has paid \
+                 them, book that with `hongbao payout by-hand`; if not, pay them with `hongbao reconcile run \
+                 --release`. To delete the event anyway, add --accept {UNRELEASED} and your reason as --reason"
             );
             return Err(
                 OpError::new(ErrorKind::Refused, message).because(Reason::CreditsUnreleased { build, fen })

@@ -3,11 +3,13 @@
 //! A treasurer's machine changes purses itself, because it has the build's keys. Before that it asks for a
 //! grant here, which takes a second treasurer, and afterwards it gives the grant up.
 
+mod bank_files;
 pub mod close;
 pub mod export;
 pub mod hold;
 pub mod import;
 pub mod lapse;
+pub mod overdue;
 pub mod pause;
 mod records;
 pub mod retry;
@@ -155,6 +157,11 @@ pub struct PayoutsReport {
 }
 
 impl PayoutsReport {
+    /// Returns the payouts of a build; `None` if they have not begun.
+    pub fn of_build(&self, build: BuildId) -> Option<&BuildPayouts> {
+        self.builds.iter().find(|payouts| payouts.mandate.terms().build == build)
+    }
+
     /// Returns the name of a build's event, or else its id.
     pub fn name<'a>(&'a self, payouts: &'a BuildPayouts) -> &'a str {
         let terms = payouts.mandate.terms();

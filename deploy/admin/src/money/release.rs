@@ -7,6 +7,7 @@
 //! have endorsed confirm a packet. Every step can be dropped at any moment and begun again; while the grant
 //! lasts, that needs no new approval.
 
+mod cluster_clock;
 mod collector;
 pub mod coverage;
 pub mod delay;
@@ -20,15 +21,16 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
+use payment::cash::Way;
 use payment::payout::mandate::{self, MandateError, Scope, SignedTerms, Terms};
 use payment::payout::releaser::{Obstacle, Releaser};
-use payment::payout::settings::Settings;
+use payment::payout::settings::{Backend, Settings};
 use payment::payout::store::{self, StoreError};
 use payment::payout::sums::Sums;
 pub use payment::reconcile::follow::Progress;
 use payment::reconcile::follow::{Follower, Stop};
 use payment::reconcile::release_run::{ReleaseRunError, release};
-use payment::reconcile::{FindingKind, ReconcileError, Report};
+use payment::reconcile::{FindingKind, ReconcileError, Report, Sources};
 use queue::api::Queue;
 use serde_json::json;
 use ticket::id::BuildId;
@@ -36,16 +38,18 @@ use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 use world::{Clock, UnixMs};
 
+use self::cluster_clock::ClusterClock;
 use self::collector::Collector;
 pub use self::ending::{ApprovedLimits, Ending, Followed};
 use self::follow_loop::FollowLoop;
 pub use self::revision::{Revision, RevisionPlan};
 pub use self::terms::FORMAT as TERMS_FORMAT;
-pub(crate) use self::terms::TermsFile;
 use self::terms::{Outset, RequestedTerms};
+pub(crate) use self::terms::{TermsFile, default_deadline};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
+use crate::money::cash::check_way;
 use crate::money::payout::{self, PayoutRequest, PayoutStep};
 use crate::money::users::UserIds;
 use crate::money::{Money, gate};
@@ -57,7 +61,7 @@ use crate::text::{local_time, title_of};
 const ACCEPTABLE_WHILE_FOLLOWING: [FindingKind; 4] =
     [FindingKind::Row, FindingKind::Issued, FindingKind::OverLimit, FindingKind::Unreadable];
 /// Time after the last ticket's end for which a follower runs by default, so that the last opens are settled.
-const SETTLED_WITHIN: Duration = Duration::from_secs(600);
+pub(crate) const SETTLED_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Default)]
 pub struct ReleaseOptions {
@@ -150,14 +154,10 @@ impl Treasury {
         self.money.sources().clock.now()
     }
 
-    /// Returns the build's terms; `None` before its first release. Fails if the build directory, the cluster
-    /// and `cluster.toml` disagree about them.
-    pub async fn terms_in_force(&self, connected: &Connected) -> Result<Option<SignedTerms>> {
-        let in_force = self.newest_terms(&[]).await?;
-        if let Some((signed, settings)) = in_force.as_ref().zip(connected.cluster.payout.as_ref()) {
-            terms::check_backend(&signed.terms, settings.backend)?;
-        }
-        Ok(in_force)
+    /// Returns the build's terms; `None` before its first release. Fails if the build directory and the cluster
+    /// disagree about them.
+    pub async fn terms_in_force(&self) -> Result<Option<SignedTerms>> {
+        self.newest_terms(&[]).await
     }
 
     /// Returns the latest revision of the terms in the cluster, this directory and `others`. Pins nothing.
@@ -188,7 +188,7 @@ impl Treasury {
         options: &FollowOptions,
     ) -> Result<ApprovedLimits> {
         self.build.check_deployable()?;
-        settings(connected)?;
+        self.first_or_own_settings(connected, self.terms_in_force().await?.as_ref()).await?;
         let accept = acceptable(&options.accept)?;
         let ceiling = self.ceiling(options.ceiling)?;
         let delay = self.money.delay(options.delay).await?;
@@ -211,12 +211,17 @@ impl Treasury {
     ) -> BoxFuture<'a, Result<ReleaseOutcome>> {
         Box::pin(async move {
             gate::check(report, &options.accept)?;
-            let terms = self.plan_release(connected, options).await?;
             let totals = report.totals;
             // A differing row may hide a winner whom crediting reinstates.
             let has_credits = totals.pending > 0 || report.mismatches.contains_key(&FindingKind::Row);
             let released = sums(&self.money, self.build.manifest.build).await?.released;
-            if !has_credits && totals.credited_fen <= released.get() {
+            let is_all_released = !has_credits && totals.credited_fen <= released.get();
+            // The cluster may have got another back end since.
+            if is_all_released && options.deadline.is_none() && self.terms_in_force().await?.is_some() {
+                return Ok(ReleaseOutcome::default());
+            }
+            let terms = self.plan_release(connected, options).await?;
+            if is_all_released {
                 return Ok(ReleaseOutcome::default());
             }
             self.money.check_reviewed(connected, options.delay).await?;
@@ -271,9 +276,10 @@ impl Treasury {
         Box::pin(async move {
             let limits = self.plan_follow(connected, options).await?;
             let ApprovedLimits { terms, ceiling, until, delay, accept } = limits.clone();
-            let sources = self.money.sources();
+            let clock = Arc::new(ClusterClock::ask(connected, &self.money.sources().clock).await?);
+            let sources = Sources { clock: Arc::clone(&clock) as _, ..self.money.sources().clone() };
             let releaser = self.releaser(ceiling)?;
-            let follower = Follower::open(sources.clone(), releaser, &accept);
+            let follower = Follower::open(sources, releaser, &accept);
             let follower = follower.context(ErrorKind::Unverified, "reading the build")?.with_delay(delay);
             let collector = Collector::open(connected, self.kv(), &self.build)?;
             let accept = gate::findings_to_follow(&accept, ceiling);
@@ -285,14 +291,14 @@ impl Treasury {
             }
             self.obtain_grant(connected, request, &options.reason).await?;
 
-            let mut follow_loop =
-                FollowLoop::new(follower, &collector, &self.build, &*sources.clock, &limits);
+            let mut follow_loop = FollowLoop::new(follower, &collector, &self.build, &*clock, &limits);
             follow_loop.is_renewed = options.is_renewed;
             follow_loop.delay_from = (connected.cluster.treasurers > 1).then(|| self.kv());
             let ending = tokio::select! {
                 biased;
                 error = collector.run() => Err(error),
                 ending = follow_loop.run(tell) => ending,
+                () = clock.keep_in_step(connected) => unreachable!("it never returns"),
             };
             let progress = follow_loop.progress();
             let changes = changes(progress.credited.count, progress.released);
@@ -361,8 +367,9 @@ impl Treasury {
 
     /// Returns the terms in force, or chooses the first ones.
     async fn choose_terms(&self, connected: &Connected, requested: RequestedTerms) -> Result<Terms> {
-        let settings = settings(connected)?;
-        let Some(signed) = self.terms_in_force(connected).await? else {
+        let in_force = self.terms_in_force().await?;
+        let settings = &self.first_or_own_settings(connected, in_force.as_ref()).await?;
+        let Some(signed) = in_force else {
             let now = self.now();
             let last_open = coverage::last_open(self.kv(), self.build.manifest.build, now).await?;
             let is_upgraded = store::is_upgraded(self.kv()).await?;
@@ -370,6 +377,28 @@ impl Treasury {
         };
         self.terms.check(&signed.terms, settings, requested)?;
         Ok(signed.terms)
+    }
+
+    /// Returns the settings of the back end that pays under these terms or, without any, would begin to.
+    async fn first_or_own_settings(
+        &self,
+        connected: &Connected,
+        terms: Option<&SignedTerms>,
+    ) -> Result<Settings> {
+        if let Some(signed) = terms {
+            return settings(connected, Some(signed.terms.backend));
+        }
+        let way = self.cash_book().await?.way();
+        let own = match way {
+            Some(Way::Through(backend)) => Some(backend),
+            Some(Way::ByHand) | None => None,
+        };
+        let settings = settings(connected, own)?;
+        check_way(self.build.manifest.build, way, Some(settings.backend))?;
+        if way.is_none() {
+            self.check_unpaid().await?;
+        }
+        Ok(settings)
     }
 
     /// Asks for a grant, and pins the terms under which it was asked for.
@@ -422,9 +451,13 @@ pub(crate) fn store_error(error: StoreError) -> OpError {
     }
 }
 
-/// Returns the table `[payout]` of the cluster's file.
-fn settings(connected: &Connected) -> Result<&Settings> {
-    connected.cluster.payout.as_ref().context(
+/// Returns the table `[payout]` of the cluster's file. A build whose `own` back end is `file` can do without it.
+fn settings(connected: &Connected, own: Option<Backend>) -> Result<Settings> {
+    let configured = connected.cluster.payout.as_ref();
+    if own == Some(Backend::File) {
+        return Ok(Settings::for_backend(configured, Backend::File));
+    }
+    configured.cloned().context(
         ErrorKind::Invalid,
         "this cluster pays nobody, because cluster.toml has no table [payout]: add one that names a back end, \
          such as backend = \"file\", and restart the nodes; to book credits only, use --credit",

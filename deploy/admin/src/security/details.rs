@@ -201,6 +201,10 @@ pub enum StepKind {
     AddTreasurer,
     StartEarly,
     ShortenDelay,
+    Reroute,
+    BookPaidByHand,
+    BookTransfer,
+    TakeDepositBack,
     /// Only the request's sentence describes it. A later version's kinds are read as this.
     #[serde(other)]
     Other,
@@ -303,6 +307,12 @@ pub enum FigureName {
     AllowanceClaim,
     /// A login service's keys: their address, or their digest.
     LoginKeys,
+    /// The way in which the winners are paid: a back end, or by hand.
+    Way,
+    Sponsor,
+    /// The sum of an entry for the cash book.
+    Amount,
+    Reference,
     /// A figure of a later version.
     #[default]
     #[serde(other)]

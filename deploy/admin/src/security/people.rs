@@ -195,6 +195,8 @@ pub enum MoneyStep {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<i64>,
     },
+    /// An entry for the cash book.
+    Book(payment::cash::Fact),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 mod ledger;
 mod source;
 mod statement;
-mod tax;
+pub(super) mod tax;
 mod winners;
 
 use std::path::{Path, PathBuf};

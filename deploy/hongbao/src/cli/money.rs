@@ -3,6 +3,7 @@
 //!
 //! Not here: the rules by which money moves (`admin::money`).
 
+mod due;
 pub(super) mod follow;
 mod payouts;
 mod provider_statement;
@@ -23,13 +24,14 @@ use serde_json::{Value, json};
 use shell::options::{Place, Target, Why};
 use shell::output::{Format, print};
 use ticket::manifest::signature_path;
-use ticket::money::yuan;
+use ticket::money::{Fen, yuan};
 use ticket::sign::{Signature, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
 pub use self::reconcile::{ReconcileCommand, reconcile};
 use self::statement::SponsorStatement;
+use super::cash::SponsorArgs;
 use super::event::Consent;
 
 #[derive(Debug, Subcommand)]
@@ -104,12 +106,30 @@ pub enum RefundCommand {
         #[arg(long, value_name = "FILE", requires = "build")]
         archive: Option<PathBuf>,
     },
+    /// Book a refund that finance has transferred to a sponsor, so that no statement offers it again
+    Transferred {
+        #[command(flatten)]
+        entry: SponsorArgs,
+        /// The sum [default: all that is due]
+        #[arg(long, value_parser = Fen::parse_yuan)]
+        yuan: Option<Fen>,
+    },
+    /// Take back a deposit that never arrived, so that it is not refunded
+    TakeBack {
+        #[command(flatten)]
+        entry: SponsorArgs,
+        /// The sum that is missing
+        #[arg(long, value_parser = Fen::parse_yuan)]
+        yuan: Fen,
+    },
 }
 
 /// Runs `refund`. Exits with 7 if it is too early for a refund.
 pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let (place, consent, why, dry_run) = match command {
         RefundCommand::Run { place, consent, why, dry_run } => (place, consent, why, dry_run),
+        RefundCommand::Transferred { entry, yuan } => return Box::pin(entry.transferred(yuan, format)).await,
+        RefundCommand::TakeBack { entry, yuan } => return Box::pin(entry.take_back(yuan, format)).await,
         RefundCommand::Show { target, build, archive } => {
             let statement = match archive.as_deref().zip(build.as_deref()) {
                 Some((file, dir)) => SponsorStatement::of_archive(file, dir).await?,
@@ -152,7 +172,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     }
     consent.check(&event.event, Some(&build.manifest.event), preview).await?;
     let RefundOutcome { refunded_fen, was_refunded, statement } = money.refund_and_record(&connected).await?;
-    let statement = SponsorStatement::with_accounts(statement, &build);
+    let statement = SponsorStatement::with_accounts(statement, &*money.sources().kv, &build).await?;
     let mut refund = statement.to_json();
     refund["refunded_fen"] = json!(refunded_fen);
     refund["already_refunded"] = json!(was_refunded);

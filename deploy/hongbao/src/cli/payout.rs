@@ -7,9 +7,12 @@ mod steer;
 mod terms;
 
 use admin::error::Result;
+use admin::money::cash::Booking;
 use admin::money::payout::hold::HoldStep;
 use clap::Subcommand;
 use shell::output::Format;
+
+use super::cash::BookingArgs;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PayoutCommand {
@@ -26,6 +29,12 @@ pub(super) enum PayoutCommand {
     File(file::FileCommand),
     #[command(flatten)]
     Terms(terms::TermsCommand),
+    /// Book that finance has paid all winners of an event itself, so that hongbao never pays them
+    ByHand(BookingArgs),
+    /// Pay an event the way that the cluster pays now, instead of the way that it was launched with
+    ///
+    /// It is refused once hongbao has begun to pay the event, or finance has booked its own payments.
+    Reroute(BookingArgs),
     /// Test a wallet against the wallet contract, or the keys of a provider
     Check(check::Check),
 }
@@ -37,6 +46,8 @@ pub(super) async fn run(command: PayoutCommand, format: Format) -> Result<()> {
         PayoutCommand::Unhold(args) => Box::pin(hold::run(args, HoldStep::Lift, format)).await,
         PayoutCommand::File(command) => Box::pin(file::run(command, format)).await,
         PayoutCommand::Terms(command) => Box::pin(terms::run(command, format)).await,
+        PayoutCommand::ByHand(args) => Box::pin(args.run(|_| Ok(Booking::PaidByHand), format)).await,
+        PayoutCommand::Reroute(args) => Box::pin(args.run(|_| Ok(Booking::Reroute), format)).await,
         PayoutCommand::Check(check) => Box::pin(check::run(check, format)).await,
     }
 }

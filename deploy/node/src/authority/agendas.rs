@@ -21,7 +21,9 @@ use admin::security::details::Details;
 use admin::security::people::{ApprovalState, LONG_APPROVAL_FOR};
 use admin::text::{local_time, span};
 use kvsvr::api::Kv;
+use payment::cash::{CashBook, Way};
 use payment::payout::mandate::{Mandate, Terms, mandate_key};
+use payment::payout::settings::Backend;
 use payment::reconcile::follow::explained_max;
 use ticket::control::{EventRecord, EventState};
 use ticket::digest::Digest;
@@ -221,6 +223,10 @@ impl Judge<'_> {
         let event = records::event_of(self.kv, build).await?.map(|event| event.record);
         let terms = self.terms(build).await?;
         let switch = self.switch(first, request, &manifest, event.as_ref()).await?;
+        let account = match &terms {
+            Some(terms) => Some(terms.account()),
+            None => self.first_account(build).await?,
+        };
         let agenda = Agenda {
             build,
             manifest: digest,
@@ -228,7 +234,7 @@ impl Judge<'_> {
             switch: switch.as_ref().map(|switch| switch.sentence.clone()),
             switched_at: None,
             taken: Vec::new(),
-            account: terms.as_ref().map(Terms::account).or_else(|| self.configured_account()),
+            account,
             until_ms: last_open(first, &manifest, event.as_ref(), self.now).plus(LASTS_FOR),
             steps,
         };
@@ -252,13 +258,15 @@ impl Judge<'_> {
         Ok((delay_ms > 0).then(|| format!("each packet still waits {} for a review", span(delay_ms))))
     }
 
-    /// Names the back end in `cluster.toml` as [`Terms::account`] would.
-    fn configured_account(&self) -> Option<String> {
-        let backend = self.payouts.facts.backend()?;
-        Some(match self.payouts.facts.identity() {
+    /// Names the back end of a build's first release, as [`Terms::account`] would.
+    async fn first_account(&self, build: BuildId) -> Result<Option<String>> {
+        if CashBook::read(self.kv, build).await?.way() == Some(Way::Through(Backend::File)) {
+            return Ok(Some(Backend::File.to_string()));
+        }
+        Ok(self.payouts.facts.backend().map(|backend| match self.payouts.facts.identity() {
             Some(identity) => format!("{backend} ({identity})"),
             None => backend.to_string(),
-        })
+        }))
     }
 
     /// Judges an agenda's first step as a command of its own, if it activates, amends or closes.

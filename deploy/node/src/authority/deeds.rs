@@ -48,6 +48,7 @@ use crate::authority::start::EarlyStart;
 use crate::deletion;
 use crate::event::{record, succession};
 use crate::logins::sessions;
+use crate::payouts::cash;
 use crate::payouts::mandates::Mandates;
 use crate::payouts::rules::Asker;
 
@@ -118,6 +119,11 @@ impl Judge<'_> {
             Proposal::Delete(build, request) => {
                 let sentence = deletion::sentence(self.kv, build, &request, self.now).await?;
                 // A build is deleted only once, so there is no version to name.
+                sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })
+            }
+            Proposal::Book(build, fact) => {
+                let sentence = cash::judge(self.kv, build, &fact).await?.map(|booking| booking.sentence);
+                // An entry is written only once.
                 sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })
             }
             Proposal::Vouch(build) => vouch(self.kv, build).await?,
@@ -431,6 +437,7 @@ pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now:
         MoneyStep::Delay { set_ms, delay_ms, revision } => {
             delay::store(kv, request.build, *set_ms, *delay_ms, *revision).await
         }
+        MoneyStep::Book(fact) => cash::book(kv, request.build, fact, now).await,
         _ => Ok(()),
     }
 }

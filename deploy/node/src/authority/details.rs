@@ -5,6 +5,7 @@
 //!
 //! Not here: how an approval binds its figures (`admin::security::details`).
 
+mod cash;
 mod changes;
 mod payouts;
 mod plan;
@@ -25,6 +26,7 @@ use admin::security::details::{
 };
 use admin::security::keys;
 use payment::archive::balances::Balances;
+use payment::cash::{CashBook, Way};
 use payment::payout::mandate::{Mandate, mandate_key};
 use payment::reconcile::follow::explained_max;
 use ticket::control::{EventRecord, EventState, SlotWindow};
@@ -55,6 +57,8 @@ struct Facts {
     replaced: Option<Plan>,
     unopened: Option<Fen>,
     mandate: Option<Mandate>,
+    /// The way in which the build's winners are paid or, before its launch, would be.
+    way: Option<Way>,
     /// The time for reviews that is in force.
     delay_ms: u64,
     /// Name of the active event, if it is closed.
@@ -122,9 +126,11 @@ impl Judge<'_> {
         let may_wind_up = event.is_some() && matches!(proposal, Proposal::Agenda(_) | Proposal::Event(_));
         let active = records::event(self.kv).await?.map(|active| active.record);
         let closed = active.filter(|active| active.state == EventState::Closed);
+        let configured = Way::of(self.payouts.facts.backend());
         Ok(Facts {
             unopened: if may_wind_up { self.unopened(build).await } else { None },
             mandate: records::get::<Mandate>(self.kv, &mandate_key(build)).await?.map(|found| found.record),
+            way: Some(CashBook::read(self.kv, build).await?.way().unwrap_or(configured)),
             delay_ms: delay::in_cluster(self.kv, build).await?.record,
             closed: closed.map(|closed| closed.title().to_owned()),
             now: self.now,
@@ -189,6 +195,7 @@ impl Judge<'_> {
                 Kind::Credit.with([vec![pending], payouts::of_accepted(accepted, None)].concat())
             }
             Proposal::Payout(request) => facts.payout_step(&request.step, proposal.new_delay_ms()),
+            Proposal::Book(_, fact) => facts.booking(fact),
             Proposal::Purge(letters) => {
                 Kind::Purge.with([with_stake(Name::Letters.claimed(), letters.stake)])
             }
@@ -273,6 +280,7 @@ impl Facts {
 
     fn activate(&self, accept: &BTreeSet<Accept>) -> StepDetails {
         let mut figures = self.plan.as_ref().map(Plan::figures).unwrap_or_default();
+        figures.extend(self.way.map(cash::way_figure));
         figures.extend(accept.iter().map(|accepted| match accepted {
             Accept::Seeded => Name::Accepted.claimed().text("seeded"),
             Accept::PastSlots => Name::Accepted.claimed().text("past-slots"),

@@ -16,6 +16,7 @@ use admin::security::agenda::AgendaRequest;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
 use admin::text::local_time;
 use kvsvr::api::Kv;
+use payment::cash::Fact;
 use ticket::control::EventState;
 use ticket::id::BuildId;
 use ticket::login::IssuerSettings;
@@ -49,6 +50,8 @@ pub(crate) enum Proposal {
         accepted: Accepted,
         pending: Stake,
     },
+    /// An entry for the cash book.
+    Book(BuildId, Fact),
     /// Any step of payouts except a pause.
     Payout(PayoutRequest),
     /// The word that a restored event has the plan that was last in force.
@@ -83,6 +86,7 @@ impl Proposal {
             Proposal::ActivateKeys(build, _)
             | Proposal::Credit { build, .. }
             | Proposal::Delay { build, .. }
+            | Proposal::Book(build, _)
             | Proposal::Vouch(build)
             | Proposal::Delete(build, _) => Some(*build),
             Proposal::Purge(_)
@@ -162,6 +166,9 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
             }
             MoneyRequest { build, step: MoneyStep::Delay { set_ms, delay_ms, .. }, .. } => {
                 Some(Proposal::Delay { build, set_ms, delay_ms })
+            }
+            MoneyRequest { build, step: MoneyStep::Book(fact), .. } if !fact.is_of_export() => {
+                Some(Proposal::Book(build, fact))
             }
             _ => None,
         },

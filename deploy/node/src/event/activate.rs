@@ -5,7 +5,7 @@
 //!          not run before, instant amounts loaded, two copies of every file      changes nothing
 //!     |
 //!     v
-//!   book the sponsors' money -> initial key list and sum of views -> the event's record     each at most once
+//!   book the sponsors' money -> key list, way of paying, sum of views -> the event's record     each at most once
 //! ```
 //! Invariant: nothing is booked before every check has passed, and the event starts only after all is booked.
 
@@ -18,6 +18,7 @@ use admin::event::copies;
 use admin::security::{journal, keys};
 use admin::text::title_of;
 use kvsvr::api::Kv;
+use payment::cash::Way;
 use payment::fund::{FundError, check_preloaded};
 use payment::{fund, refund};
 use ticket::campaign::NAME_BYTES_MAX;
@@ -34,6 +35,7 @@ use crate::event::amend::switch::{name_under, with_windows};
 use crate::event::format::RecordFormat;
 use crate::event::{record, steer, succession};
 use crate::logins::sessions;
+use crate::payouts::cash;
 use crate::peers::upgraded::VIEW_SUMS;
 use crate::span::check_span;
 
@@ -69,6 +71,8 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         funded.map_err(|error| OpError::repeatable("booking the sponsors' money", error))?;
         // The first key list comes from the build; from then on it is changed in KvSvr only.
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
+        let backend = admin.cluster.payout.as_ref().map(|settings| settings.backend);
+        cash::begin(kv, record.build, Way::of(backend), now).await?;
         if VIEW_SUMS.is_recorded(kv).await? {
             exposures::begin_sum(kv, record.build).await?;
         }

@@ -31,7 +31,7 @@ pub fn current() -> Program {
         ("last_tickets", access::LAST_TICKETS_FORMAT.into()),
         ("layout", crate::peers::layout::FORMAT),
         ("link", access::LINK_FORMAT),
-        ("manifest", ticket::manifest::MANIFEST_FORMAT_CAMPAIGN),
+        ("manifest", ticket::manifest::MANIFEST_FORMAT_MOVES),
         ("opening", ticket::opening::NAMED_OPENING_FORMAT.into()),
         ("participants", access::participants::FORMAT.into()),
         ("payout_sums", payment::payout::sums::FORMAT.into()),

@@ -141,6 +141,7 @@ impl AdminContext {
             knows_corrections: true,
             knows_campaigns: true,
             knows_batches: true,
+            knows_cash: true,
             group_counts: Some([self.cluster.kv.data_groups, self.cluster.queue.partitions]),
             ended_past: self.payments.ended_past(),
             payer: self.payer.as_ref().map(|payer| payer.status()),

@@ -20,7 +20,7 @@ use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
 use crate::files::slot_keys::Neighbours;
-use crate::peers::upgraded::{BATCHES, CAMPAIGNS, CORRECTIONS, EDITIONS, MOVES, PURSES, VIEW_SUMS};
+use crate::peers::upgraded::{BATCHES, CAMPAIGNS, CASH, CORRECTIONS, EDITIONS, MOVES, PURSES, VIEW_SUMS};
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -49,6 +49,7 @@ impl FirstRecords {
             CORRECTIONS.register(&*kv, &others.connected, &others.nodes),
             CAMPAIGNS.register(&*kv, &others.connected, &others.nodes),
             BATCHES.register(&*kv, &others.connected, &others.nodes),
+            CASH.register(&*kv, &others.connected, &others.nodes),
             MOVES.register(&*kv, &others.connected, &others.nodes)
         );
     }
@@ -74,7 +75,7 @@ impl FirstRecords {
         let name_key = records::put(NAME_KEY, &self.name_key_record());
         let mut writes = vec![sessions, name_key];
         writes.extend(
-            [PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS, CAMPAIGNS, BATCHES]
+            [PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS, CAMPAIGNS, BATCHES, CASH]
                 .map(|feature| feature.put()),
         );
         writes.extend(self.placement.iter().map(|placement| records::put(PLACEMENT_KEY, placement)));

@@ -82,7 +82,9 @@ async fn adjust(kv: &dyn Kv, store: &TicketStore, event: &EventRecord, before: &
 }
 
 fn funded_by(amendment: &Amendment) -> impl Iterator<Item = BatchId> {
-    amendment.changes.deposits.iter().map(|deposit| deposit.batch)
+    let changes = &amendment.changes;
+    let moved = changes.moves.iter().flat_map(|moved| [moved.from, moved.to]);
+    changes.deposits.iter().map(|deposit| deposit.batch).chain(moved)
 }
 
 /// Books the deposits whenever the active event's plan was switched. Never returns.

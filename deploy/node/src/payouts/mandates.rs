@@ -9,11 +9,13 @@ use std::sync::Arc;
 
 use access::records::{self, Update, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
+use admin::money::cash::check_way;
 use admin::money::payout::{PayoutRequest, PayoutStep};
 use admin::money::restored::check_caught_up;
 use admin::security::journal;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
+use payment::cash::{CashBook, Way};
 use payment::payout::mandate::{Mandate, last_open, mandate_key};
 use payment::payout::settings::Backend;
 use payment::payout::store;
@@ -141,12 +143,18 @@ impl Mandates {
         let is_restored = payment::restored::read(&*self.kv, request.build).await?.is_some();
         let edition = event.as_ref().map_or(Edition::from(request.build), |event| event.edition());
         let build = || self.facts.build(edition);
+        let way = match mandate {
+            Some(mandate) => Some(Way::Through(mandate.terms().backend)),
+            None => self.first_way(request).await?,
+        };
+        // Files need nothing of the cluster, so an event keeps them after the cluster has got another back end.
+        let is_by_file = way == Some(Way::Through(Backend::File));
         let case = Case {
             request,
             asker,
             mandate,
-            backend: self.facts.backend(),
-            identity: self.facts.identity(),
+            backend: if is_by_file { Some(Backend::File) } else { self.facts.backend() },
+            identity: self.facts.identity().filter(|_| !is_by_file),
             last_open: event.and_then(|event| last_open(&event, now)),
             is_restored,
             build: &build,
@@ -156,6 +164,15 @@ impl Mandates {
             Some(change) => Ok(Effect::Change(change)),
             None => Ok(Effect::None(case.mandate()?.clone())),
         }
+    }
+
+    /// Returns the way of a build without a mandate, and refuses a release that takes another.
+    async fn first_way(&self, request: &PayoutRequest) -> Result<Option<Way>> {
+        let way = CashBook::read(&*self.kv, request.build).await?.way();
+        if let PayoutStep::Release { terms, .. } = &request.step {
+            check_way(request.build, way, Some(terms.terms.backend))?;
+        }
+        Ok(way)
     }
 
     async fn check_may_begin(&self, build: BuildId) -> Result<()> {

@@ -72,6 +72,13 @@ pub(crate) const CAMPAIGNS: Feature = Feature {
     is_known: |report| report.knows_campaigns,
 };
 
+/// Cash books, manifests of format 5 and purses of format 4. A node that lacks this would ignore an event's way of paying.
+pub(crate) const CASH: Feature = Feature {
+    key: payment::payout::store::KNOWS_CASH_KEY,
+    is_for_voters_only: false,
+    is_known: |report| report.knows_cash,
+};
+
 /// Feature level 1 of the queue. Only voters must know it. But it begins by itself, and operators may take a zone
 /// back until the last node of any role is upgraded.
 pub(crate) const BATCHES: Feature = Feature {

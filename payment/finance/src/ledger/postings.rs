@@ -6,8 +6,12 @@
 //!   opened        unopened   pending      a packet that reconcile has not confirmed
 //!   credited      unopened   winners      a packet that is its user's
 //!   paid          winners    cash
+//!   returned      cash       winners      a payment that came back
 //!   refunded      unopened   refund       owed to the sponsor; hongbao does not transfer it
 //!   lapsed        winners    refund
+//!   moved         unopened   unopened     from one of a sponsor's batches to another
+//!   transferred   refund     cash         finance has booked its transfer
+//!   taken_back    refund     cash         the deposit never arrived
 //! ```
 //! Cash is an asset. The other accounts are liabilities, and each batch has its own.
 //!
@@ -17,7 +21,8 @@ use std::collections::BTreeMap;
 
 use jiff::civil::Date;
 use payment::payout::id::OrderId;
-use payment::payout::purse::{OrderState, Purse};
+use payment::payout::purse::Purse;
+use payment::payout::purse::movement::Movement;
 use serde::Serialize;
 use ticket::id::BatchId;
 use ticket::money::Fen;
@@ -42,11 +47,15 @@ impl Account {
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     Funded,
+    Moved,
     Opened,
     Credited,
     Paid,
+    Returned,
     Refunded,
     Lapsed,
+    Transferred,
+    TakenBack,
 }
 
 impl Kind {
@@ -56,8 +65,12 @@ impl Kind {
             Kind::Opened => "opened",
             Kind::Credited => "credited",
             Kind::Paid => "paid",
+            Kind::Returned => "returned",
             Kind::Refunded => "refunded",
             Kind::Lapsed => "lapsed",
+            Kind::Moved => "moved",
+            Kind::Transferred => "transferred",
+            Kind::TakenBack => "taken_back",
         }
     }
 }
@@ -67,6 +80,8 @@ pub struct Transaction {
     pub date: Date,
     pub kind: Kind,
     pub batch: BatchId,
+    /// The batch that is credited. Only a move has another than `batch`.
+    pub to: BatchId,
     pub amount: Fen,
     /// The id of the packet, the order or the amendment, and the user's. Both are empty in a sum.
     pub reference: String,
@@ -75,23 +90,24 @@ pub struct Transaction {
 
 impl Transaction {
     pub fn sum(date: Date, kind: Kind, batch: BatchId, amount: Fen) -> Transaction {
-        Transaction { date, kind, batch, amount, reference: String::new(), user: String::new() }
+        Transaction { date, kind, batch, to: batch, amount, reference: String::new(), user: String::new() }
     }
 
     pub fn debit(&self) -> Account {
         match self.kind {
-            Kind::Funded => Account::Cash,
-            Kind::Opened | Kind::Credited | Kind::Refunded => Account::Unopened(self.batch),
+            Kind::Funded | Kind::Returned => Account::Cash,
+            Kind::Moved | Kind::Opened | Kind::Credited | Kind::Refunded => Account::Unopened(self.batch),
+            Kind::Transferred | Kind::TakenBack => Account::Refund(self.batch),
             Kind::Paid | Kind::Lapsed => Account::Winners(self.batch),
         }
     }
 
     pub fn credit(&self) -> Account {
         match self.kind {
-            Kind::Funded => Account::Unopened(self.batch),
+            Kind::Funded | Kind::Moved => Account::Unopened(self.to),
             Kind::Opened => Account::Pending(self.batch),
-            Kind::Credited => Account::Winners(self.batch),
-            Kind::Paid => Account::Cash,
+            Kind::Credited | Kind::Returned => Account::Winners(self.batch),
+            Kind::Paid | Kind::Transferred | Kind::TakenBack => Account::Cash,
             Kind::Refunded | Kind::Lapsed => Account::Refund(self.batch),
         }
     }
@@ -106,51 +122,61 @@ pub fn post(balances: &mut Balances, transaction: &Transaction) {
     *balances.entry(transaction.credit()).or_default() -= fen;
 }
 
-/// The part of a paid order that one packet's batch bears.
+/// The part of a payment or of a return that one packet's batch bears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PaidPart {
     pub order: OrderId,
     pub at: UnixMs,
+    /// For a return, the time of the payment that came back.
+    pub returns: Option<UnixMs>,
     pub batch: BatchId,
     pub amount: Fen,
 }
 
-/// Names the orders that paid each packet. `Purse::shares` alone decides how much of a packet is paid, so the
-/// ledger agrees with the sponsors' statements.
+/// Divides a purse's payments and returns among its packets.
+///
+/// Think of the packets as lying in a row. A payment covers the next stretch of it, and a return uncovers the last. So
+/// the oldest packets end up paid, as `Purse::shares` says, and a later movement changes no earlier part.
 pub fn paid_parts(purse: &Purse) -> Vec<PaidPart> {
-    let shares = purse.shares().into_iter().filter(|(_, share)| !share.paid.is_zero());
-    let mut packets = shares.map(|(credit, share)| (credit.packet.batch, share.paid.get()));
-    let mut packet = packets.next();
+    let signed = |fen: Fen| i128::from(fen.get());
     let mut parts = Vec::new();
     // What was written off after a restore paid no packet.
-    let mut unbacked = purse.unbacked().get();
-    for (number, order) in (0..).zip(&purse.orders).filter(|(_, order)| order.state == OrderState::Paid) {
-        let at = order.concluded_ms.unwrap_or(order.made_ms);
-        let written_off = unbacked.min(order.amount.get());
-        unbacked -= written_off;
-        let mut undivided = order.amount.get() - written_off;
-        while undivided > 0 {
-            let (batch, unassigned) = packet.expect("the paid shares cover the paid orders");
-            let fen = undivided.min(unassigned);
-            parts.push(PaidPart { order: purse.id().order(number), at, batch, amount: Fen::new(fen) });
-            undivided -= fen;
-            packet = if fen < unassigned { Some((batch, unassigned - fen)) } else { packets.next() };
+    let mut covered = -signed(purse.unbacked());
+    for Movement { order, at, amount, returns } in purse.movements() {
+        let before = covered;
+        covered += if returns.is_some() { -signed(amount) } else { signed(amount) };
+        let stretch = before.min(covered)..before.max(covered);
+        let mut start = 0;
+        for credit in &purse.release.credits {
+            let end = start + signed(credit.amount);
+            if let Ok(fen @ 1..) = u64::try_from(end.min(stretch.end) - start.max(stretch.start)) {
+                let batch = credit.packet.batch;
+                parts.push(PaidPart {
+                    order: purse.id().order(order),
+                    at,
+                    returns,
+                    batch,
+                    amount: Fen::new(fen),
+                });
+            }
+            start = end;
         }
     }
-    assert!(packet.is_none(), "the paid shares exceed the paid orders");
+    assert!(covered.max(0) == signed(purse.sums().paid), "the movements differ from the paid orders");
     parts
 }
 
 #[cfg(test)]
 mod tests {
-    use payment::payout::purse::{Credit, Order, Release};
+    use payment::payout::purse::movement::Reversed;
+    use payment::payout::purse::{Credit, Order, OrderState, Release};
     use ticket::id::{BuildId, PacketId, SlotNo, UserId};
     use ticket::sign::SigningKey;
 
     use super::*;
 
     #[test]
-    fn paid_orders_are_divided_among_the_oldest_packets() {
+    fn payments_cover_the_oldest_packets_and_a_return_changes_none_of_them() {
         let build = BuildId([1; 16]);
         let credit = |(batch, fen)| {
             let packet = PacketId { build_tag: build.tag(), batch: BatchId(batch), serial: batch.into() };
@@ -166,9 +192,19 @@ mod tests {
         let credits = [(1, 100), (2, 60), (3, 40)].map(credit).to_vec();
         let release = Release::sign(build, UserId(7).into(), credits, &SigningKey::from_bytes([1; 32]));
         let orders = [(120, OrderState::Paid), (80, OrderState::Refused), (40, OrderState::Paid)].map(order);
-        let parts = paid_parts(&Purse { orders: orders.to_vec(), ..Purse::new(release) });
-        let parts: Vec<_> =
-            parts.iter().map(|part| (part.order.number, part.batch.0, part.amount.get())).collect();
-        assert_eq!(parts, [(0, 1, 100), (0, 2, 20), (2, 2, 40)]);
+        let mut purse = Purse { orders: orders.to_vec(), ..Purse::new(release) };
+        let parts = |purse: &Purse| -> Vec<_> {
+            paid_parts(purse)
+                .iter()
+                .map(|part| (part.order.number, part.batch.0, part.amount.get()))
+                .collect()
+        };
+        let paid = [(0, 1, 100), (0, 2, 20), (2, 2, 40)];
+        assert_eq!(parts(&purse), paid);
+
+        purse.orders[0].state = OrderState::Refused;
+        purse.orders[0].concluded_ms = Some(UnixMs(3));
+        purse.reversed.insert(Reversed { order: 0, concluded_ms: UnixMs(2) });
+        assert_eq!(parts(&purse), [&paid[..], &[(0, 1, 60), (0, 2, 60)]].concat());
     }
 }

@@ -1,6 +1,7 @@
 //! Joins what an amendment keeps and what it has minted into the next manifest. This module is pure.
 //!
-//! Invariant: every batch that was ever funded stays listed, with the most that any budget named.
+//! Invariant: every batch that was ever funded stays listed. A sponsor's total never falls, and rises only by what
+//! the sponsor's other batches cannot spare.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +39,8 @@ pub(super) fn manifest(
     let old = &base.manifest;
     let Parts { id, made_ms, first_packet, replaced, carried, minted, .. } = parts;
     let planned = planned_manifest(plan, &scheme.id);
-    let batches = funded(&old.batches, &planned.batches);
+    let rows = planned.batches.clone();
+    let batches = funded(&old.batches, &rows);
 
     let mut lots = old.lots().expect("it was checked on loading");
     let mut keys = old.keys.clone();
@@ -93,12 +95,53 @@ pub(super) fn manifest(
         amendments: old.amendments.iter().cloned().chain([amendment]).collect(),
         ..planned
     };
-    let mut manifest = finished(manifest, plan);
+    with_changes(finished(manifest, plan), old, &rows)
+}
+
+/// Settles what each batch is funded with, and records what the new edition changes.
+fn with_changes(mut manifest: Manifest, old: &Manifest, rows: &[BatchEntry]) -> Manifest {
+    use_spare_money(&mut manifest, old, rows);
     let changes = succession::changes(old, &manifest);
     manifest.amendments.last_mut().expect("it was just added").changes = changes;
+    manifest.format = manifest.oldest_format();
     manifest
 }
 
+/// Lowers the batches that have money to spare, as far as their sponsor's other batches have risen.
+fn use_spare_money(manifest: &mut Manifest, old: &Manifest, rows: &[BatchEntry]) {
+    // A batch needs what its row names or, without a row, what its remaining packets hold.
+    let mut needed: BTreeMap<BatchId, Packets> = BTreeMap::new();
+    for ((_, batch), packets) in manifest.planned_by_slot() {
+        let sum = needed.entry(batch).or_default();
+        *sum = sum.checked_add(packets).expect("parts of a budget");
+    }
+    needed
+        .extend(rows.iter().map(|row| (row.batch, Packets { count: row.count, amount_fen: row.amount_fen })));
+
+    let mut risen: BTreeMap<u32, Fen> = BTreeMap::new();
+    for batch in &manifest.batches {
+        let earlier = old.batch(batch.batch).map_or(Fen::ZERO, |was| was.amount_fen);
+        let rise = batch.amount_fen.checked_sub(earlier).expect("no batch was lowered yet");
+        let sum = risen.entry(batch.sponsor_id).or_default();
+        *sum = sum.checked_add(rise).expect("parts of a budget");
+    }
+    for batch in &mut manifest.batches {
+        let needed = needed.get(&batch.batch).copied().unwrap_or_default();
+        let risen = risen.entry(batch.sponsor_id).or_default();
+        let spare = batch.amount_fen.checked_sub(needed.amount_fen).unwrap_or_default();
+        let moved = spare.min(*risen);
+        *risen = risen.checked_sub(moved).expect("it is the lesser");
+        batch.amount_fen = batch.amount_fen.checked_sub(moved).expect("it is spare");
+        if moved == spare && !moved.is_zero() {
+            batch.count = needed.count;
+        }
+    }
+    manifest.count = manifest.batches.iter().map(|batch| batch.count).sum();
+    let amounts = manifest.batches.iter().map(|batch| batch.amount_fen);
+    manifest.amount_fen = money::sum(amounts).expect("it has not risen");
+}
+
+/// Gives each batch the most that it has had, or that its row names.
 fn funded(earlier: &[BatchEntry], budget: &[BatchEntry]) -> Vec<BatchEntry> {
     let mut batches: BTreeMap<BatchId, BatchEntry> =
         earlier.iter().map(|it| (it.batch, it.clone())).collect();

@@ -148,10 +148,9 @@ impl Base {
                     was.account
                 )),
                 (None, Some(was)) => doubts.push(format!(
-                    "line {line} of the budget: batch {id} is booked as a further deposit of {total} yuan, and \
-                     the rest of the removed batch {} is refunded. If sponsor {sponsor} has not paid twice, \
-                     restore the batch_id",
-was.label()
+                    "line {line} of the budget: batch {id} hands out {total} yuan in addition to what the removed \
+                     batch {} has handed out. If sponsor {sponsor} means the same money, restore the batch_id",
+                    was.label()
                 )),
                 _ => {}
             }

@@ -242,7 +242,7 @@ fn a_renumbered_row_and_another_account_are_pointed_out() {
     let budget = BUDGET.replace("12,13,Dahlia", "14,13,Dahlia").replace("ESC-3-L", "ESC-9");
     let notes = after_the_first_slot().amend(&budget, SCRIPT, "A").unwrap().notes;
     assert!(notes[0].ends_with("batch 5 goes to account ESC-9, and no longer to ESC-3-L"), "{notes:?}");
-    assert!(notes[1].contains("batch 14 is booked as a further deposit of 7600.00 yuan"), "{notes:?}");
+    assert!(notes[1].contains("batch 14 hands out 7600.00 yuan in addition"), "{notes:?}");
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn a_successor_that_hides_a_change_is_not_accepted() {
     assert_eq!(succession::check(&before, digest, &evening.manifest), Ok(()));
     check(&|it| it.batches[0].account = "MINE".to_owned(), "misstates its changes");
     check(&|it| it.amendments[0].changes.deposits.clear(), "misstates its changes");
-    check(&|it| it.batches[0].amount_fen = Fen::new(1), "takes money from a batch");
+    check(&|it| it.batches[0].amount_fen = Fen::new(1), "takes money from a sponsor");
     check(&|it| it.claims_per_user_max = 9, "limits");
     check(&|it| it.files[0].entry.digest = Digest::of(b"other"), "alters a file");
     check(&|it| it.amendments[0].base = Digest::of(b"other"), "another edition");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use ticket::id::{BatchId, PacketId};
+use ticket::manifest::BatchEntry;
 use ticket::open::Packet;
 
 use super::SCRIPT;
@@ -96,15 +97,30 @@ fn sums<'p>(packets: impl Iterator<Item = &'p Packet>) -> BTreeMap<BatchId, (u64
     sums
 }
 
-/// Checks the newest edition against its budget, and against the most that any budget named.
-fn check_money(evening: &Evening, rows: &[Batch], funded: &BTreeMap<BatchId, u64>, notes: &[String]) {
+fn by_sponsor(evening: &Evening, fen: impl Fn(&BatchEntry) -> u64) -> BTreeMap<u32, u64> {
+    let mut sums = BTreeMap::new();
+    for batch in &evening.manifest.batches {
+        *sums.entry(batch.sponsor_id).or_default() += fen(batch);
+    }
+    sums
+}
+
+/// Checks the newest edition against its budget. `funded` is raised to the most that each sponsor has needed at one time.
+fn check_money(evening: &Evening, rows: &[Batch], funded: &mut BTreeMap<u32, u64>, notes: &[String]) {
     let packets = evening.packets();
     let planned = sums(packets.iter());
-    let listed = evening.manifest.batches.iter().map(|batch| (batch.batch, batch.amount_fen.get()));
-    assert_eq!(&listed.collect::<BTreeMap<_, _>>(), funded);
+    let needed = |batch: &BatchEntry| match rows.iter().find(|row| row.id == batch.batch) {
+        Some(row) => row.total.get(),
+        None => planned.get(&batch.batch).map_or(0, |(_, fen)| *fen),
+    };
+    for (sponsor, fen) in by_sponsor(evening, needed) {
+        let most = funded.entry(sponsor).or_default();
+        *most = fen.max(*most);
+    }
+    assert_eq!(&by_sponsor(evening, |batch| batch.amount_fen.get()), funded);
     let stated = evening.manifest.planned().into_iter().map(|(id, it)| (id, (it.count, it.amount_fen.get())));
     assert_eq!(stated.collect::<BTreeMap<_, _>>(), planned);
-    assert!(planned.iter().all(|(batch, (_, fen))| *fen <= funded[batch]));
+    assert!(evening.manifest.batches.iter().all(|batch| needed(batch) <= batch.amount_fen.get()));
     for row in rows {
         let (count, fen) = planned.get(&row.id).copied().unwrap_or_default();
         assert!(count <= row.count && fen <= row.total.get(), "batch {} exceeds its row", row.id);
@@ -128,7 +144,7 @@ proptest! {
         let first_rows = super::BUDGET.lines().skip(1).map(|row| Some(row.to_owned()));
         let mut rows: Vec<Option<String>> = first_rows.chain([None, None]).collect();
         let mut script = script_text([[1; 5]; 3]);
-        let mut funded: BTreeMap<_, _> = evening.manifest.batches.iter().map(|it| (it.batch, it.amount_fen.get())).collect();
+        let mut funded = by_sponsor(&evening, |batch| batch.amount_fen.get());
         let mut ever: BTreeMap<PacketId, Packet> = evening.packets().into_iter().map(|it| (it.id, it)).collect();
         let mut notes = Vec::new();
         for step in steps {
@@ -159,11 +175,7 @@ proptest! {
             rows = changed;
             let plan = parse(("budget.csv", budget.into_bytes()), ("script.toml", script.clone().into_bytes()));
             let batches = plan.unwrap().budget.batches;
-            for batch in &batches {
-                let most = funded.entry(batch.id).or_default();
-                *most = batch.total.get().max(*most);
-            }
-            check_money(&evening, &batches, &funded, &notes);
+            check_money(&evening, &batches, &mut funded, &notes);
             prop_assert!(begun.iter().all(|file| evening.manifest.files.contains(file)));
             for packet in evening.packets() {
                 prop_assert_eq!(*ever.entry(packet.id).or_insert(packet), packet);

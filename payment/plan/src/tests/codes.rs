@@ -39,9 +39,10 @@ fn a_batch_keeps_its_number_through_amendments_and_no_other_gets_it() {
     super::verify(&evening.dir, true).unwrap();
     let amended = evening.amend(&budget(&["A", "Z"]), &script(), "A").unwrap();
     assert_eq!(numbers(&evening), ["M=10001", "Z=10002", "A=10003"]);
-    assert_eq!(amended.changes.deposits[0].batch_label(), "A");
+    assert_eq!(evening.manifest.batch(amended.changes.moves[0].to).unwrap().batch_label(), "A");
 
-    evening.amend(&budget(&["10002", "A", "M", "Z"]), &script(), "A").unwrap();
+    let amended = evening.amend(&budget(&["10002", "A", "M", "Z"]), &script(), "A").unwrap();
+    assert_eq!(amended.changes.deposits[0].batch_label(), "M");
     assert_eq!(numbers(&evening), ["M=10001", "Z=10002", "A=10003", "10002=10004"]);
     assert_eq!(evening.manifest.amount_fen.get(), 4_000);
 }

@@ -89,7 +89,8 @@ fn an_end_that_was_calculated_past_midnight_is_on_the_next_day() {
 #[test]
 fn a_start_that_shows_24_00_is_not_read_as_the_beginning_of_its_day() {
     let hours = Format::new().set_num_format("[h]:mm:ss");
-    let refusal = read(|sheet| sheet.write_with_format(2, START, 1.0, &hours), unchanged).expect_err("next day");
+    let refusal =
+        read(|sheet| sheet.write_with_format(2, START, 1.0, &hours), unchanged).expect_err("next day");
     assert!(refusal.to_string().contains("is on another day"), "{refusal}");
 }
 

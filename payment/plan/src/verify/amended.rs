@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ticket::amendment::Packets;
 use ticket::digest::Digest;
-use ticket::manifest::{Manifest, load_signed};
+use ticket::manifest::{BatchEntry, Manifest, load_signed};
 use ticket::sign::VerifyingKey;
 use ticket::succession;
 use world::disk::{Disk, RealDisk};
@@ -65,12 +65,24 @@ pub(super) fn history(dir: &Path, newest: &Manifest, problems: &Problems) -> Opt
     Some(stages)
 }
 
+/// Returns a batch as it would be if the last amendment had moved none of its money to another.
+fn before_moves(manifest: &Manifest, batch: &BatchEntry, was: Option<&BatchEntry>) -> BatchEntry {
+    let mut moves = manifest.amendment().into_iter().flat_map(|amendment| &amendment.changes.moves);
+    match was.filter(|_| moves.any(|moved| moved.from == batch.batch)) {
+        Some(was) => {
+            BatchEntry { amount_fen: was.amount_fen, count: was.count.max(batch.count), ..batch.clone() }
+        }
+        None => batch.clone(),
+    }
+}
+
 /// Checks an amendment against its budget and script.
 fn check_inputs(before: &Manifest, manifest: &Manifest, plan: &Plan) -> Result<(), String> {
     let asked = planned_manifest(plan, &manifest.scheme);
     let planned = manifest.planned();
     for batch in &manifest.batches {
         let was = before.batch(batch.batch);
+        let batch = &before_moves(manifest, batch, was);
         let Some(row) = asked.batch(batch.batch) else {
             if was != Some(batch) {
                 return Err(format!("batch {} has changed, but is not in the budget", batch.batch));
@@ -82,7 +94,10 @@ fn check_inputs(before: &Manifest, manifest: &Manifest, plan: &Plan) -> Result<(
         expected.amount_fen = was.map(|was| was.amount_fen).unwrap_or_default().max(row.amount_fen);
         let most = Packets { count: row.count, amount_fen: row.amount_fen };
         let is_covered = most.checked_sub(planned.get(&batch.batch).copied().unwrap_or_default()).is_some();
-        if *batch != expected || !is_covered {
+        let is_funded = manifest
+            .batch(row.batch)
+            .is_some_and(|is| row.amount_fen <= is.amount_fen && row.count <= is.count);
+        if *batch != expected || !is_covered || !is_funded {
             return Err(format!("batch {} does not match budget.csv", batch.batch));
         }
     }

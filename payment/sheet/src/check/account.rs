@@ -22,8 +22,11 @@ pub fn more_than_an_account(text: &str) -> Option<Fault> {
         None => has_two_numbers(&text) || has_word_beside_card(&text),
     };
     is_more.then(|| {
-        Fault::new("the cell holds a word beside the account, or a second account", "keep only the account, without spaces or dashes")
-            .zh("单元格里除了账号还有其他文字，或有两个账号", "请只保留一个账号，不带空格或横线")
+        Fault::new(
+            "the cell holds a word beside the account, or a second account",
+            "keep only the account, without spaces or dashes",
+        )
+        .zh("单元格里除了账号还有其他文字，或有两个账号", "请只保留一个账号，不带空格或横线")
     })
 }
 

@@ -11,6 +11,7 @@
 //!   20 correct    purse 15 | number 2 | concluded 8 | time 8 | as in conclude
 //!   21 recover    a whole purse                               an image from before a restore, which is joined
 //!   22 review     purse 15 | review, as in `hold.rs`          holds the user, or lifts the hold
+//!   23 reverse    as correct                                  also keeps the time of the result that it replaces
 //! ```
 //! The numbers continue those of `books/command.rs`. Release and note are drawn in `purse.rs`.
 //!
@@ -35,6 +36,7 @@ const REDUCE: u8 = 19;
 const CORRECT: u8 = 20;
 const RECOVER: u8 = 21;
 const REVIEW: u8 = 22;
+const REVERSE: u8 = 23;
 
 const PAID: u8 = 1;
 const REFUSED: u8 = 2;
@@ -85,6 +87,8 @@ pub enum PurseCommand {
         concluded_ms: UnixMs,
         conclusion: Conclusion,
         at: UnixMs,
+        /// True if the purse keeps the earlier result, which version 0.3.0 cannot do.
+        keeps_history: bool,
     },
     /// Adds what this image of the purse has and the restored books lack, except credits.
     Recover(Box<Purse>),
@@ -98,7 +102,7 @@ pub enum PurseCommand {
 impl PurseCommand {
     /// Returns true if these bytes are meant as a command about a purse.
     pub fn is_meant(command: &[u8]) -> bool {
-        matches!(command.first(), Some(RELEASE..=LAPSE | REDUCE..=REVIEW))
+        matches!(command.first(), Some(RELEASE..=LAPSE | REDUCE..=REVERSE))
     }
 
     /// Returns true if this command corrects payouts, which version 0.2.0 cannot do.
@@ -108,6 +112,26 @@ impl PurseCommand {
             PurseCommand::Note { note: Some(note), .. } => note.kind.needs_upgrade(),
             _ => false,
         }
+    }
+
+    /// Returns true if version 0.3.0 cannot read this command.
+    pub fn has_history(&self) -> bool {
+        match self {
+            PurseCommand::Correct { keeps_history, .. } => *keeps_history,
+            PurseCommand::Recover(image) => !image.reversed.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Returns the command that has the effect which version 0.3.0 would have had.
+    #[must_use]
+    pub fn without_history(mut self) -> PurseCommand {
+        match &mut self {
+            PurseCommand::Correct { keeps_history, .. } => *keeps_history = false,
+            PurseCommand::Recover(image) => image.reversed.clear(),
+            _ => {}
+        }
+        self
     }
 
     pub fn purse(&self) -> PurseId {
@@ -161,8 +185,8 @@ impl PurseCommand {
                 begin(REDUCE, *id);
                 bytes.put_u64(amount.get());
             }
-            PurseCommand::Correct { id, concluded_ms, conclusion, at } => {
-                begin(CORRECT, *id);
+            PurseCommand::Correct { id, concluded_ms, conclusion, at, keeps_history } => {
+                begin(if *keeps_history { REVERSE } else { CORRECT }, *id);
                 bytes.put_u64(concluded_ms.0);
                 bytes.put_u64(at.0);
                 conclusion.write(&mut bytes);
@@ -213,7 +237,8 @@ impl PurseCommand {
                 id: purse.order(bytes.try_get_u16().ok()?),
                 amount: get_fen(&mut bytes)?,
             },
-            CORRECT => PurseCommand::Correct {
+            CORRECT | REVERSE => PurseCommand::Correct {
+                keeps_history: kind == REVERSE,
                 id: purse.order(bytes.try_get_u16().ok()?),
                 concluded_ms: get_time(&mut bytes)?,
                 at: get_time(&mut bytes)?,

@@ -16,9 +16,12 @@ impl Purse {
             let theirs = progress(*order, image.corrected.contains(&number));
             match joined.orders.get_mut(usize::from(number)) {
                 Some(own) if progress(*own, self.corrected.contains(&number)) < theirs => *own = *order,
-                Some(_) => {}
+                Some(_) => continue,
                 None => joined.orders.push(*order),
             }
+            // An order's earlier results make sense only with its last one.
+            joined.reversed.retain(|result| result.order != number);
+            joined.reversed.extend(image.reversed.iter().filter(|result| result.order == number));
         }
         joined.corrected.extend(&image.corrected);
         joined.lapsed = self.lapsed.max(image.lapsed);

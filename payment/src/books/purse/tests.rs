@@ -121,7 +121,13 @@ fn the_bytes_of_commands_are_frozen() {
         (PurseCommand::Review { purse, review: Review::Lifted(at) }, "review", "000000000000000005"),
         (PurseCommand::Reduce { id, amount }, "reduce", "00020000000000000006"),
         (
-            PurseCommand::Correct { id, concluded_ms: UnixMs(4), conclusion: Conclusion::Paid(amount), at },
+            PurseCommand::Correct {
+                id,
+                concluded_ms: UnixMs(4),
+                conclusion: Conclusion::Paid(amount),
+                at,
+                keeps_history: false,
+            },
             "correct",
             "000200000000000000040000000000000005010000000000000006",
         ),

@@ -16,7 +16,7 @@ use world::UnixMs;
 use super::mandated::{FileError, LeftOut, LeftOutPurse, MandatedPurses, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
-use crate::payout::purse::{ORDERS_MAX, Purse};
+use crate::payout::purse::{ORDERS_MAX, Order, Purse};
 use crate::payout::settings::{Backend, without_unpayable_rest};
 use crate::payout::store::Purses;
 
@@ -35,11 +35,13 @@ pub struct Contents {
     pub is_new_only: bool,
     /// The users who have a bank account; `None` if the file needs none.
     pub payable: Option<Arc<BTreeSet<Login>>>,
+    /// The times of orders that an interrupted export has stored, and that no file has listed. They count as new.
+    pub unwritten: BTreeSet<UnixMs>,
 }
 
 impl From<Bounds> for Contents {
     fn from(bounds: Bounds) -> Contents {
-        Contents { bounds, is_new_only: false, payable: None }
+        Contents { bounds, is_new_only: false, payable: None, unwritten: BTreeSet::new() }
     }
 }
 
@@ -56,7 +58,7 @@ impl Contents {
 /// The effect that an export would have now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ExportOutlook {
-    /// Orders that it would make.
+    /// Orders that no file has listed yet.
     pub new: Tally,
     /// Orders of earlier exports that are still open.
     pub repeated: Tally,
@@ -89,6 +91,7 @@ pub struct Listed {
 /// The part that a purse has in an export.
 enum Part {
     New(Fen),
+    Unwritten(Fen),
     Repeated(Fen),
     NotRepeated(Fen),
     NoAccount,
@@ -136,6 +139,16 @@ impl<'a> MandatedPurses<'a> {
         Ok(())
     }
 
+    /// Returns the time that the orders of this step get.
+    pub fn now(&self) -> UnixMs {
+        self.now
+    }
+
+    /// Returns the time of the cluster's restore, if this build has been through one.
+    pub fn restored_ms(&self) -> Option<UnixMs> {
+        self.restored.as_ref().map(|restored| restored.restored_ms)
+    }
+
     /// Begins the list of all open orders that exports have made.
     pub fn listing(&self) -> Listing<'_, 'a> {
         Listing { mandated: self, purses: self.purses() }
@@ -149,13 +162,17 @@ impl<'a> MandatedPurses<'a> {
     fn part(&self, purse: &Purse, contents: &Contents) -> Part {
         let bounds = contents.bounds;
         let owed = purse.sums().owed;
+        let is_unwritten = |order: &Order| contents.unwritten.contains(&order.made_ms);
         match purse.open_order() {
             _ if unfinished(purse).is_zero() => Part::Finished,
             Some((_, order)) if !order.by_file => Part::WithPayer,
             _ if !self.is_sound(purse) => Part::Stopped,
-            Some((_, order)) if contents.is_new_only => Part::NotRepeated(order.amount),
+            Some((_, order)) if contents.is_new_only && !is_unwritten(order) => {
+                Part::NotRepeated(order.amount)
+            }
             _ if purse.hold.is_some() => Part::Held,
             _ if !contents.can_pay(&purse.release.login) => Part::NoAccount,
+            Some((_, order)) if is_unwritten(order) => Part::Unwritten(order.amount),
             Some((_, order)) => Part::Repeated(order.amount),
             None if ORDERS_MAX <= purse.orders.len() => Part::Stopped,
             None if owed < bounds.minimum => Part::BelowMinimum,
@@ -175,7 +192,7 @@ impl ExportOutlook {
 
     fn add(&mut self, purse: &Purse, part: Part) {
         let (orders, amount) = match part {
-            Part::New(amount) => (&mut self.new, amount),
+            Part::New(amount) | Part::Unwritten(amount) => (&mut self.new, amount),
             Part::Repeated(amount) => (&mut self.repeated, amount),
             Part::NotRepeated(amount) => (&mut self.not_repeated, amount),
             Part::NoAccount => {

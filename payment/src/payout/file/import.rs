@@ -445,7 +445,13 @@ impl Rehearsal<'_> {
         let at = self.mandated.now.max(concluded_ms.plus(Duration::from_millis(1)));
         let conclusion = entry.conclusion(order);
         self.purse.orders[usize::from(entry.id.number)].state = entry.state;
-        self.commands.push(PurseCommand::Correct { id: entry.id, concluded_ms, conclusion, at });
+        self.commands.push(PurseCommand::Correct {
+            id: entry.id,
+            concluded_ms,
+            conclusion,
+            at,
+            keeps_history: true,
+        });
         Ok(())
     }
 

@@ -250,7 +250,8 @@ impl Tools {
 
         let orders = &terms.orders();
         let without_share = &terms.without_share(begun.len());
-        let asked = Asked { base: &base.plan, orders, begun: &begun, without_share, carries_over };
+        let sponsors = &dir.manifest.batches.iter().map(|batch| (batch.batch, batch.sponsor_id)).collect();
+        let asked = Asked { base: &base.plan, orders, begun: &begun, without_share, carries_over, sponsors };
         let plan = i1_amended::plan(&asked, decrypt(&dir).expect("the planner's files can be decrypted"));
         self.amender.add(dir.manifest.edition(), terms);
         self.shared.editions.add(KnownEdition { dir: dir.clone(), plan, changes });

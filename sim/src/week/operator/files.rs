@@ -74,6 +74,17 @@ fn refused_by_bank(purse: &Purse) -> Option<(OrderId, Fen)> {
     (purse.sums().owed >= order.amount).then(|| (purse.id().order(purse.next_number() - 1), order.amount))
 }
 
+/// Follows the advice to fetch a file that a killed export has left in the build directory. Nobody takes it to the
+/// bank, so the next file repeats its orders. Any other refusal is returned.
+async fn fetch_left_file(session: &PayoutSession<'_>, refusal: OpError, out: &Path) -> Result<()> {
+    let number = refusal.next().and_then(|next| match next.arguments.as_slice() {
+        [option, number, ..] if option == "--again" => number.parse().ok(),
+        _ => None,
+    });
+    let file = session.plan_export_again(number.ok_or(refusal)?, out).await?;
+    session.export_again(file, out).await
+}
+
 /// Lets time pass until no request of a payer can arrive any more.
 async fn pass(deadline: UnixMs) {
     skip_to(deadline.plus(LATE_REQUESTS_WITHIN + HOUR)).await;
@@ -102,15 +113,22 @@ impl Operator {
         let path = folder(number).join(format!("orders-{}", time::elapsed_ms()));
         let bounds = bounds(self.cluster.payout.as_ref(), None, None)?;
         let exported = self.in_session(number, async |session| {
-            let plan = session.plan_export(bounds, &path).await?;
+            let plan = match session.plan_export(bounds, &path).await {
+                Err(refusal) => {
+                    fetch_left_file(
+                        session,
+                        refusal,
+                        &path.with_file_name(format!("left-{}", time::elapsed_ms())),
+                    )
+                    .await?;
+                    session.plan_export(bounds, &path).await?
+                }
+                Ok(plan) => plan,
+            };
             let mut lines = Vec::new();
-            session
-                .export(
-                    &plan,
-                    ExportedLines { lines: &mut lines, disk: &self.disk.mount(), path: &path },
-                    || {},
-                )
-                .await?;
+            let disk = &self.disk.mount();
+            let file = ExportedLines { lines: &mut lines, disk, path: plan.kept_path(disk)? };
+            session.export(&plan, file, || {}).await?;
             Ok(lines)
         });
         let lines = exported.await?;

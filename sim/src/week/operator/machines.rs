@@ -39,6 +39,8 @@ const ADMIN: &str = "admin";
 const TOKEN_DAYS: u32 = 90;
 /// Fewer than an event lasts.
 const DEADLINE_DAYS: u32 = 2;
+/// The fewest with which a launch is allowed, because the daily limit spreads the largest packet over three days.
+const DEADLINE_DAYS_WITH_LIMITS: u32 = 6;
 /// About what one slot gives to all users, and to one.
 const LIMITS: DailyLimits = DailyLimits { total: 2_400, user: 250 };
 const CRASH_WITHIN_MS: u64 = 1_000;
@@ -95,6 +97,7 @@ impl Operator {
 
     fn configure_payouts(&mut self, steps: &[Step]) {
         let mut settings = self.cluster.payout.take().expect("a simulated cluster has a wallet");
+        let mut deadline_days = DEADLINE_DAYS;
         if steps.contains(&Step::ByFile) {
             settings = Settings::new(Backend::File);
             for node in &mut self.cluster.nodes {
@@ -104,8 +107,9 @@ impl Operator {
             settings.daily_limit_fen = Some(Fen::new(LIMITS.total));
             settings.user_daily_limit_fen = Some(Fen::new(LIMITS.user));
             self.outside().history.limits = Some(LIMITS);
+            deadline_days = DEADLINE_DAYS_WITH_LIMITS;
         }
-        self.cluster.payout = Some(Settings { deadline_days: Some(DEADLINE_DAYS), ..settings });
+        self.cluster.payout = Some(Settings { deadline_days: Some(deadline_days), ..settings });
     }
 
     pub(super) fn nodes(&self) -> Vec<NodeId> {

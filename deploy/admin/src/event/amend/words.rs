@@ -1,7 +1,7 @@
 //! Puts an amendment's changes into words, for `plan diff` and for the second treasurer.
 
-use ticket::amendment::{Changes, Deposit, PacketChange, Packets, Term, TermChange};
-use ticket::manifest::Manifest;
+use ticket::amendment::{Changes, Deposit, Move, PacketChange, Packets, Term, TermChange};
+use ticket::manifest::{BatchEntry, Manifest};
 use ticket::term::TermName;
 use world::text::Language;
 
@@ -38,6 +38,20 @@ pub fn deposit(deposit: &Deposit) -> String {
     let sponsor_id = deposit.sponsor_label();
     let batch = deposit.batch_label();
     format!("sponsor {sponsor_id} ({sponsor}) deposits {amount_fen} yuan for batch {batch}")
+}
+
+/// Describes a move between two batches of this manifest.
+pub fn moved(moved: &Move, manifest: &Manifest, language: Language) -> String {
+    let Move { sponsor_id, from, to, amount_fen } = *moved;
+    let label = |id| manifest.batch(id).map_or_else(|| id.to_string(), BatchEntry::batch_label);
+    let [from, to] = [from, to].map(label);
+    let sponsor = manifest.sponsor_label(sponsor_id);
+    language.pick(
+        format!(
+            "sponsor {sponsor} moves {amount_fen} yuan from batch {from} to batch {to}, with no new deposit"
+        ),
+        format!("赞助商 {sponsor} 将 {amount_fen} 元从批次 {from} 调至批次 {to}，无需追加出资"),
+    )
 }
 
 pub(crate) fn packets(change: &PacketChange) -> String {

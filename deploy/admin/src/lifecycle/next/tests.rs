@@ -42,7 +42,7 @@ fn event(state: Stage) -> EventDetails {
 }
 
 fn advice(details: &EventDetails, unpaid: Option<Wait>, archive: Option<&str>) -> String {
-    let next = step(details, wait(details, unpaid), archive.map(Path::new));
+    let next = step(details, wait(details, unpaid), Remains::default(), archive.map(Path::new));
     next.map(|next| next.to_string()).unwrap_or_default()
 }
 
@@ -57,7 +57,7 @@ fn an_event_is_finished_until_it_has_an_archive() {
 fn an_open_event_is_not_finished_before_its_last_slot_is_over() {
     let mut open = event(Stage::Open);
     open.summary.end_ms = Some(LATER);
-    assert_eq!(step(&open, None, None).and_then(|next| next.not_before_ms), Some(LATER));
+    assert_eq!(step(&open, None, Remains::default(), None).and_then(|next| next.not_before_ms), Some(LATER));
 }
 
 #[test]
@@ -75,6 +75,19 @@ fn only_a_refunded_event_that_owes_nothing_is_deleted() {
     assert_eq!(advice(&event(Stage::Refunded), Some(LAPSE), archive), "hongbao payout lapse");
     assert_eq!(advice(&event(Stage::Closed), None, archive), FINISH);
     assert_eq!(advice(&event(Stage::Deleted), None, archive), "");
+}
+
+#[test]
+fn whoever_is_still_owed_money_comes_before_a_deletion() {
+    let advised = |remains: Remains| remains.step(BUILD, Path::new("gala.hba"));
+    let some = Fen::new(1);
+    assert_eq!(advised(Remains { unreleased: some, ..Remains::default() }).command, Command::ReconcileRun);
+    assert_eq!(advised(Remains { to_transfer: some, ..Remains::default() }).command, Command::RefundShow);
+    assert_eq!(advised(Remains { to_pay_by_hand: some, ..Remains::default() }).command, Command::RefundShow);
+    assert_eq!(
+        advised(Remains { returns_until: Some(LATER), ..Remains::default() }).not_before_ms,
+        Some(LATER)
+    );
 }
 
 #[test]

@@ -71,6 +71,7 @@ pub(super) fn others(build: &BuildDir, named: &[PathBuf]) -> Result<Vec<BuildDir
 pub(super) fn gather(build: &BuildDir, others: &[BuildDir]) -> Result<()> {
     for other in others {
         build.payout_log().merge(&other.payout_log()).map_err(RecoverError::from)?;
+        crate::money::cash::merge(build, other)?;
         let doing = format!("copying the journals of {} to {}", other.path.display(), build.path.display());
         copy_journals(other, build).context(ErrorKind::Other, doing)?;
     }

@@ -40,8 +40,8 @@ impl PayoutSession<'_> {
 
     /// Returns what would be closed. `maximum` overrides the largest order that `cluster.toml` allows.
     pub async fn plan_close(&self, maximum: Option<Fen>) -> Result<ClosePlan> {
-        let settings = self.connected.cluster.payout.clone();
-        let limits = settings.unwrap_or_else(|| Settings::new(self.purses.terms().backend)).limits();
+        let configured = self.connected.cluster.payout.as_ref();
+        let limits = Settings::for_backend(configured, self.purses.terms().backend).limits();
         let mut bounds = Bounds { minimum: limits.minimum, maximum: maximum.or(limits.maximum) };
         if self.purses.is_past_deadline() {
             bounds.maximum = None;

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use payment::cash::Fact;
 use payment::payout::file::export::{Bounds, Contents, ExportOutlook, Listed};
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
@@ -12,7 +13,9 @@ use payment::payout::settings::Settings;
 use ticket::digest::Digest;
 use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
+use world::disk::Disk;
 
+use super::bank_files::Seen;
 use super::session::{PayoutSession, orders};
 use super::{PayoutStep, seal};
 use crate::error::{Context, ErrorKind, OpError, Result};
@@ -21,13 +24,16 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 pub trait OrderFile {
     fn add(&mut self, order: &Listed) -> Result<()>;
 
-    /// Makes the whole file appear at the planned path, on the disk of the build directory.
+    /// Makes the whole file appear at [`ExportPlan::kept_path`].
     fn publish(self) -> Result<()>;
 }
 
 /// An export that has changed nothing yet.
 pub struct ExportPlan {
     path: PathBuf,
+    kept_path: PathBuf,
+    /// The file's number; `None` if it has no orders, or while a node has no cash book.
+    number: Option<u32>,
     contents: Contents,
     outlook: ExportOutlook,
 }
@@ -35,6 +41,18 @@ pub struct ExportPlan {
 impl ExportPlan {
     pub fn outlook(&self) -> &ExportOutlook {
         &self.outlook
+    }
+
+    pub fn number(&self) -> Option<u32> {
+        self.number
+    }
+
+    /// Creates the folder in the build directory that keeps the file, and returns the file's place there.
+    pub fn kept_path(&self, disk: &dyn Disk) -> Result<&Path> {
+        let folder = self.kept_path.parent().expect("it lies in the build directory");
+        disk.create_dir_all(folder)
+            .context(ErrorKind::Other, format_args!("creating {}", folder.display()))?;
+        Ok(&self.kept_path)
     }
 
     /// Refuses repeated orders, for a file in which they would look like new ones.
@@ -85,12 +103,16 @@ pub fn bounds(settings: Option<&Settings>, minimum: Option<Fen>, maximum: Option
 impl PayoutSession<'_> {
     /// Returns what an export to `path` would list. `Refused` while payouts are paused or payers may still pay.
     pub async fn plan_export(&self, contents: impl Into<Contents>, path: &Path) -> Result<ExportPlan> {
-        let contents: Contents = contents.into();
+        let book = self.treasury.cash_book().await?;
+        let number = self.next_file_number(&book, path).await?;
+        let contents =
+            Contents { unwritten: book.unwritten_orders(self.purses.restored_ms()), ..contents.into() };
         seal::check_replaceable(&*self.build.disk, path, &self.build.signer)?;
         let outlook = self.purses.export_outlook(contents.clone()).await;
         let outlook = outlook.map_err(|error| self.failure(error).of_read())?;
         self.check_bank_files().await?;
-        Ok(ExportPlan { path: path.to_owned(), contents, outlook })
+        let number = number.filter(|_| outlook.listed().count > 0);
+        Ok(ExportPlan { path: path.to_owned(), kept_path: self.kept_path(path), number, contents, outlook })
     }
 
     /// Does the same for a file that leaves out the orders of earlier exports.
@@ -113,9 +135,11 @@ impl PayoutSession<'_> {
         file: impl OrderFile,
         on_start: impl FnOnce(),
     ) -> Result<SignedFile> {
-        // The key comes first, so that a missing one costs no approval and stores no order.
+        // Key and folder come first, so that a missing one costs no approval and stores no order.
         let key = SigningKey::load(&*self.build.disk, &self.build.path.join("keys/sign.key"));
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
+        let writable = self.build.disk.draft(&plan.path).map(drop);
+        writable.context(ErrorKind::Other, format_args!("writing {}", plan.path.display()))?;
         if plan.has_orders() {
             let ExportOutlook { new, repeated, .. } = plan.outlook;
             // Nodes of version 0.2.0 can only name the whole file.
@@ -140,12 +164,20 @@ impl PayoutSession<'_> {
         mut file: impl OrderFile,
         key: &SigningKey,
     ) -> Result<SignedFile> {
+        if plan.number.is_some() {
+            self.note(Fact::Export { made_ms: self.purses.now() }).await?;
+        }
         let stored = self.purses.store_orders(plan.contents.clone(), plan.outlook.new).await;
         stored.map_err(|error| self.failure(error))?;
         let mut new = Tally::default();
         let mut repeated = Tally::default();
+        let mut seen = Seen::default();
         let mut listing = self.purses.listing();
-        while let Some(page) = listing.next_page().await.map_err(|error| self.failure(error))? {
+        while let Some(mut page) = listing.next_page().await.map_err(|error| self.failure(error))? {
+            for order in &mut page {
+                order.is_new |= plan.contents.unwritten.contains(&order.made_ms);
+                seen.add(order, plan.contents.includes(order));
+            }
             for order in page.iter().filter(|order| plan.contents.includes(order)) {
                 let tally = if order.is_new { &mut new } else { &mut repeated };
                 tally.add(order.amount);
@@ -156,7 +188,10 @@ impl PayoutSession<'_> {
         check_approved(repeated, plan.outlook.repeated)?;
         self.keep_images(&is_exported).await?;
         file.publish()?;
-        let digest = seal::sign(&*self.build.disk, &plan.path, key)?;
+        if let Some(number) = plan.number {
+            self.number(number, &plan.kept_path, &seen).await?;
+        }
+        let digest = self.deliver(&plan.kept_path, &plan.path, key)?;
         Ok(SignedFile { new, repeated, digest })
     }
 }

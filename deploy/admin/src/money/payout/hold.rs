@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, try_join_all};
 use http::Method;
 use kvsvr::api::Kv;
+use payment::cash::{CashBook, Way};
 use payment::payout::file::LeftOut;
 use payment::payout::id::PurseId;
 use payment::payout::purse::Purse;
@@ -157,9 +158,10 @@ impl Holds<'_> {
     }
 
     async fn check(&self) -> Result<()> {
-        if self.connected.cluster.payout.is_none() {
-            let message = "cluster.toml has no table [payout], so hongbao pays nobody and a hold would stop \
-                           nothing: leave these users out where you pay";
+        let configured = self.connected.cluster.payout.as_ref().map(|settings| settings.backend);
+        if CashBook::read(self.kv, self.id()).await?.way().unwrap_or(Way::of(configured)) == Way::ByHand {
+            let message = "this event was launched without a table [payout], so hongbao pays nobody and a hold \
+                           would stop nothing: leave these users out where you pay";
             return Err(OpError::new(ErrorKind::Invalid, message));
         }
         check_build(self.kv, self.id()).await

@@ -10,7 +10,7 @@ use world::disk::Disk;
 
 use crate::error::{Context, ErrorKind, OpError, Result};
 
-fn digest(disk: &dyn Disk, file: &Path) -> Result<Digest> {
+pub(super) fn digest(disk: &dyn Disk, file: &Path) -> Result<Digest> {
     signature::digest(disk, file).context(ErrorKind::NotFound, format_args!("reading {}", file.display()))
 }
 

@@ -8,7 +8,7 @@
 use kvsvr::api::KvError;
 use payment::payout::file::{FileError, MandatedPurses};
 use payment::payout::mandate::{MandateError, Scope, SignedTerms, Terms};
-use payment::payout::settings::Backend;
+use payment::payout::settings::{Backend, Settings};
 use payment::payout::store::StoreError;
 use ticket::money::{Tally, yuan};
 use world::UnixMs;
@@ -25,11 +25,12 @@ use crate::text::local_time;
 /// A treasurer's checked access to the purses of one build, for one step.
 pub struct PayoutSession<'a> {
     pub(super) connected: &'a Connected,
+    pub(super) treasury: &'a Treasury,
     pub(super) build: &'a BuildDir,
     pub(super) purses: MandatedPurses<'a>,
     /// The last moment at which a packet can be opened, unless it has passed.
     pub(super) last_open: Option<UnixMs>,
-    reason: &'a str,
+    pub(super) reason: &'a str,
 }
 
 impl<'a> PayoutSession<'a> {
@@ -47,10 +48,16 @@ impl<'a> PayoutSession<'a> {
         let kv = &*treasury.money().sources().kv;
         let purses = MandatedPurses::open(kv, build.manifest.build, build.signer, now).await;
         let purses = purses.map_err(|error| failure(error, &build.manifest.timezone))?;
-        let in_force = treasury.terms_in_force(connected).await?;
+        let in_force = treasury.terms_in_force().await?;
         check_terms(purses.terms(), in_force.as_ref())?;
         let last_open = coverage::last_open(kv, build.manifest.build, now).await?;
-        Ok(PayoutSession { connected, build, purses, last_open, reason })
+        Ok(PayoutSession { connected, treasury, build, purses, last_open, reason })
+    }
+
+    /// Returns the table `[payout]` of `cluster.toml`, unless that is for another back end than this build's.
+    pub fn settings(&self) -> Option<&Settings> {
+        let configured = self.connected.cluster.payout.as_ref();
+        configured.filter(|settings| settings.backend == self.purses.terms().backend)
     }
 
     /// Writes a time in the event's time zone.

@@ -28,7 +28,7 @@ const ASK_IF_OVER_EVERY: Duration = Duration::from_secs(1);
 const OVER_FOR: Duration = Duration::from_secs(2);
 /// Refusals in a row after which the follower gives up. A conflict with another release passes with one retry.
 const REFUSALS_MAX: u32 = 20;
-/// The maximum by which the cluster's clock may end a grant before this machine's does.
+/// The maximum by which the cluster's clock may end a grant before the follower's reading of it does.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]

@@ -16,9 +16,12 @@ use payment::payout::store::{self, Purses};
 use world::UnixMs;
 use world::net::WebUrl;
 
+use super::terms::check_backend;
 use super::{Treasury, settings, store_error};
+use crate::advice::Command;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::money::payout::overdue::relies_on_deadline;
 use crate::money::payout::{self, PayoutStep};
 use crate::security::journal::End;
 use crate::text::local_time;
@@ -53,12 +56,11 @@ struct History {
 
 impl History {
     fn add(&mut self, purse: &Purse, backend: Backend) {
-        self.is_final |= !purse.lapsed.is_zero();
+        self.is_final |= relies_on_deadline(purse, backend);
         self.has_taken_orders |= purse.note_kind().is_some_and(NoteKind::is_with_back_end);
         for order in &purse.orders {
             self.first_order = Some(self.first_order.map_or(order.made_ms, |first| first.min(order.made_ms)));
             self.has_taken_orders |= order.state == OrderState::Paid;
-            self.is_final |= order.by_file && backend != Backend::File;
         }
     }
 }
@@ -111,7 +113,8 @@ impl Case<'_> {
         if self.history.is_final {
             let message = "the deadline is final, because money has lapsed or was settled by file after it, and \
                            payers could pay that again: pay the rest with `hongbao payout export`";
-            return Err(OpError::new(ErrorKind::Refused, message));
+            let export = Command::PayoutExport.of(self.terms.build).with(["--out", "orders.xlsx"]);
+            return Err(OpError::new(ErrorKind::Refused, message).advising(export));
         }
         let time = |at| local_time(at, self.timezone);
         let earliest = self.terms.deadline_ms.max(self.now);
@@ -181,14 +184,16 @@ impl Treasury {
             "the payouts of this build have not begun: `hongbao reconcile run --release` sets their terms";
         self.build.check_edition(connected).await?;
         let before = self.terms_in_cluster().await?.context(ErrorKind::NotFound, not_begun)?.terms;
-        let terms = self.terms_in_force(connected).await?.context(ErrorKind::NotFound, not_begun)?.terms;
+        let terms = self.terms_in_force().await?.context(ErrorKind::NotFound, not_begun)?.terms;
         if !store::is_upgraded(self.kv()).await? {
             return Err(OpError::new(ErrorKind::Refused, store::NOT_UPGRADED));
         }
         // This machine's clock may be wrong.
         let now = payout::report(connected).await?.now_ms;
         let history = self.history(&terms).await?;
-        let identity = settings(connected)?.identity();
+        let settings = settings(connected, Some(terms.backend))?;
+        check_backend(&terms, settings.backend)?;
+        let identity = settings.identity();
         let case = Case { terms: &terms, history, identity, timezone: &self.build.manifest.timezone, now };
         Ok(RevisionPlan { before, after: case.revised(revision)? })
     }

@@ -260,7 +260,7 @@ pub(super) fn check_backend(terms: &Terms, configured: Backend) -> Result<()> {
 
 /// Returns a midnight in China, so that a command means the same when it is repeated after its approval. The
 /// last packets, which come at `until`, get at least a whole day, if the back end allows that.
-fn default_deadline(settings: &Settings, until: Option<UnixMs>, now: UnixMs) -> UnixMs {
+pub(crate) fn default_deadline(settings: &Settings, until: Option<UnixMs>, now: UnixMs) -> UnixMs {
     let tonight = next_midnight(now);
     let configured = tonight.plus(DAY * settings.deadline_days());
     let after_last = until.map(|until| next_midnight(until).plus(DAY)).unwrap_or_default();

@@ -30,7 +30,9 @@ impl FigureName {
         match self {
             F::Starts => Binding::NotEarlier,
             F::Delay => Binding::NotShorter,
-            F::AmendmentReason | F::Accepted | F::Logged | F::LastExport | F::Stated => Binding::Same,
+            F::AmendmentReason | F::Accepted | F::Way | F::Logged | F::LastExport | F::Stated => {
+                Binding::Same
+            }
             F::Ends | F::Opened | F::Unopened | F::Pending | F::CutSlots | F::LastOpen => Binding::Reading,
             _ => Binding::Identity,
         }

@@ -163,6 +163,10 @@ impl StepKind {
             StepKind::AddTreasurer => "give a treasurer a token",
             StepKind::StartEarly => "begin the event early",
             StepKind::ShortenDelay => "shorten the time for reviews",
+            StepKind::Reroute => "change the way of paying",
+            StepKind::BookPaidByHand => "book winners as paid by hand",
+            StepKind::BookTransfer => "book a transferred refund",
+            StepKind::TakeDepositBack => "take back a deposit that never arrived",
             StepKind::Other => "another step",
         }
     }
@@ -241,13 +245,27 @@ impl FigureName {
             F::Archive => "archive",
             F::Keys => "keys",
             F::Covered => "they protect at most",
+            F::Way => "way of paying",
+            F::Sponsor => "sponsor",
+            F::Amount => "amount",
+            F::Reference => "reference",
+            F::Issuer | F::Audiences | F::UserClaim | F::UserPrefix | F::AllowanceClaim | F::LoginKeys => {
+                self.login_label()
+            }
+            F::Other => "another figure",
+        }
+    }
+
+    /// Returns the label of a login service's setting.
+    fn login_label(self) -> &'static str {
+        use FigureName as F;
+        match self {
             F::Issuer => "issuer",
             F::Audiences => "audiences",
             F::UserClaim => "token claim with the user's id",
             F::UserPrefix => "prefix of users' ids",
             F::AllowanceClaim => "token claim with the allowance",
-            F::LoginKeys => "its keys",
-            F::Other => "another figure",
+            _ => "its keys",
         }
     }
 }

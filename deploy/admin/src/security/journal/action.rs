@@ -108,6 +108,7 @@ fn node_step(step: &Value) -> String {
 
 fn money_step(step: &Value) -> &'static str {
     match variant(step) {
+        Some("book") => "add an entry to the cash book",
         Some("credit") => "start crediting packets",
         Some("credited") => "finish crediting packets",
         Some("delay") => "set the delay of releases",

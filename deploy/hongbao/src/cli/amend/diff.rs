@@ -77,9 +77,16 @@ pub fn run(from: Option<&Path>, dir: &Path, format: Format) -> Result<()> {
 /// Returns the changes as a table and a list.
 pub(crate) fn show(changes: &Changes, timezone: &str) -> String {
     let deposits = changes.deposits.iter().map(words::deposit);
+    let moves = changes.moves.iter().map(|it| {
+        format!("{} yuan move between two rows of one sponsor, with no new deposit", it.amount_fen)
+    });
     let terms = changes.terms.iter().map(|change| words::term(change, timezone));
-    let lines: Vec<String> =
-        deposits.chain(terms).chain(words::reductions(changes)).map(|line| printable(&line)).collect();
+    let lines: Vec<String> = deposits
+        .chain(moves)
+        .chain(terms)
+        .chain(words::reductions(changes))
+        .map(|line| printable(&line))
+        .collect();
     if changes.packets.is_empty() {
         return ["No packets change.".to_owned()].into_iter().chain(lines).collect::<Vec<_>>().join("\n");
     }

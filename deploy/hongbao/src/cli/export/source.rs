@@ -7,9 +7,11 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::Result;
 use admin::event::distribute::BuildDir;
+use admin::money::cash;
 use admin::text::timezone;
 use clap::Args;
 use finance::source::Source;
+use payment::cash::Way;
 use shell::options::Place;
 
 #[derive(Debug, Args)]
@@ -31,6 +33,7 @@ impl Origin {
         let has_backend = archive.summary().has_backend;
         let now = archive.summary().archived_ms;
         Ok(Source {
+            cash: cash::read(&*archive, &build).await?,
             name: build.name(),
             language: shell::language::chosen(),
             timezone: timezone(&build.manifest.timezone),
@@ -57,13 +60,16 @@ impl Origin {
         if let Some(event) = &event {
             build.check_event(event)?;
         }
+        let cash = cash::read(&kv, &build).await?;
+        let has_backend = cash.way().map_or(connected.cluster.payout.is_some(), |way| way != Way::ByHand);
         Ok(Source {
+            cash,
             name: build.name(),
             language: shell::language::chosen(),
             kv: Arc::new(kv),
             queue: Arc::new(clients::queue(&connected.cluster, &connected.net, near)?),
             is_running: event.is_some_and(|event| event.accepts_opens(now)),
-            has_backend: connected.cluster.payout.is_some(),
+            has_backend,
             timezone: timezone(&build.manifest.timezone),
             manifest: build.manifest,
             now,

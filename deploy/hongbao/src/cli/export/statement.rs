@@ -34,11 +34,14 @@ fn show(statements: &[Statement]) -> String {
     let row = |it: &Statement| {
         let [workbook, _] = &it.files;
         let paid = it.money.shares.payouts.map(|payouts| payouts.paid).unwrap_or_default();
-        let money =
-            [it.money.shares.funded.fen, it.opened.fen, paid, it.returned()].map(|fen| yuan(fen.get()));
+        let money = [it.money.shares.funded.fen, it.opened.fen, paid, it.returned(), it.returns.due_fen]
+            .map(|fen| yuan(fen.get()));
         let state = if it.is_final { "final" } else { "provisional" };
         let files = format!("{} and .html", workbook.display());
         [it.money.sponsor.clone()].into_iter().chain(money).chain([state.to_owned(), files])
     };
-    table(&["sponsor", "funded", "opened", "paid", "returned", "state", "files"], statements.iter().map(row))
+    table(
+        &["sponsor", "funded", "opened", "paid", "returned", "to transfer", "state", "files"],
+        statements.iter().map(row),
+    )
 }

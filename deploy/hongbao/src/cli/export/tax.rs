@@ -54,7 +54,7 @@ pub(super) async fn run(TaxArgs { origin, month, out, tax_percent }: TaxArgs, fo
 fn warnings(exported: &Exported, has_backend: bool) -> Vec<String> {
     let sending = yuan(exported.sending_fen.get());
     let warnings = [
-        (!has_backend, "cluster.toml has no [payout], and the file lacks what others paid".to_owned()),
+        (!has_backend, "this event is paid by hand, and the file lacks what others paid".to_owned()),
         (!exported.is_month_over, format!("{} is not over, so more may be paid in it", exported.month)),
         (
             !exported.sending_fen.is_zero(),
@@ -68,14 +68,23 @@ fn warnings(exported: &Exported, has_backend: bool) -> Vec<String> {
     warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, warning)| warning).collect()
 }
 
+/// Says by how much returned payments of earlier months have lowered the tax.
+pub(crate) fn returns(exported: &Exported) -> impl Iterator<Item = String> {
+    let line = |(month, fen): (&String, &i64)| {
+        format!("deducted: {} yuan of tax on payments of {month} that were returned", yuan(*fen))
+    };
+    exported.returned_tax_fen.iter().map(line)
+}
+
 fn show(exported: &Exported, rate: TaxRate) -> String {
     let mut lines = vec![
         format!("wrote {}", exported.file),
         format!("winners paid in {}: {}", exported.month, grouped(exported.winners)),
-        format!("net: {} yuan", yuan(exported.net_fen.get())),
-        format!("tax at {rate}: {} yuan", yuan(exported.tax_fen.get())),
-        format!("gross: {} yuan", yuan(exported.gross_fen.get())),
+        format!("net: {} yuan", yuan(exported.net_fen)),
+        format!("tax at {rate}: {} yuan", yuan(exported.tax_fen)),
+        format!("gross: {} yuan", yuan(exported.gross_fen)),
     ];
+    lines.extend(returns(exported));
     if !exported.other_months_fen.is_zero() {
         lines.push(format!("paid in other months: {} yuan", yuan(exported.other_months_fen.get())));
     }

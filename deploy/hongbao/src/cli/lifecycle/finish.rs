@@ -5,14 +5,15 @@
 use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
-use admin::advice::Command;
+use admin::api::history::EventDetails;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
-use admin::lifecycle::Procedure;
 use admin::lifecycle::finish::{FinishOptions, FinishOutcome, FinishPlan, PATIENCE};
+use admin::lifecycle::next::Remains;
 use admin::lifecycle::wait::Wait;
-use admin::money::Money;
+use admin::lifecycle::{Procedure, unpaid};
 use admin::money::gate::Objection;
+use admin::money::{Money, cash, payout};
 use admin::text::{local_time, span};
 use clap::Args;
 use finance::ledger::{self, LedgerKind};
@@ -26,10 +27,11 @@ use shell::options::{Place, newest};
 use shell::output::{Format, print};
 use shell::progress;
 use ticket::control::EventState;
+use ticket::money::plain_yuan;
 use world::disk::{Disk, RealDisk};
 use world::text::printable;
 
-use super::next::{archive_in, delete_command};
+use super::next::{archive_in, command_line, delete_command, remains_sentence};
 use super::terminal::{Common, Terminal, approval_step};
 use crate::cli::catch_up;
 use crate::cli::event::{duration, in_ms, standing};
@@ -41,6 +43,8 @@ const WINNERS: &str = "winners.xlsx";
 const STATEMENTS: &str = "statements";
 const LEDGER: &str = "ledger.csv";
 const REPORT: &str = "report.json";
+/// The note that lies beside provisional files.
+const PROVISIONAL: &str = "PROVISIONAL.txt";
 
 #[derive(Debug, Args)]
 pub(crate) struct FinishArgs {
@@ -107,7 +111,16 @@ pub(super) async fn run(args: &FinishArgs, format: Format) -> Result<()> {
     match procedure.finish(&options).await? {
         FinishOutcome::Waiting(wait) => {
             shown["waiting"] = json!(wait);
-            print(format, &shown, |_| format!("{} is not finished yet.", printable(plan.event.title())))?;
+            let mut text = format!("{} is not finished yet.", printable(plan.event.title()));
+            match Box::pin(args.write_provisional(procedure, wait)).await {
+                Ok(false) => {}
+                Ok(true) => {
+                    shown["provisional"] = json!(true);
+                    text += &format!(" The files in {} are provisional.", out.display());
+                }
+                Err(error) => eprintln!("hongbao: warning: cannot write provisional files: {error}"),
+            }
+            print(format, &shown, |_| text)?;
             Err(postponed(wait, &plan))
         }
         FinishOutcome::Stopped { mut report, objection } => {
@@ -120,7 +133,8 @@ pub(super) async fn run(args: &FinishArgs, format: Format) -> Result<()> {
             eprintln!("==> writing finance's files");
             args.write_report(procedure, &mut report).await?;
             let taxes = Box::pin(export(procedure, out)).await?;
-            args.conclude(procedure, &archive, &taxes, shown, format).await
+            args.remove_provisional_note()?;
+            Box::pin(args.conclude(procedure, &plan, &archive, &taxes, shown, format)).await
         }
     }
 }
@@ -146,11 +160,11 @@ fn steps(procedure: Procedure<'_>, plan: &FinishPlan, out: &Path) -> Vec<String>
     } else if plan.closes {
         steps.push("void the packets that are won and not opened".to_owned());
     }
-    if !plan.delay.is_zero() && procedure.pay_limits().is_some() {
+    if !plan.delay.is_zero() && plan.pay_limits.is_some() {
         steps.push(format!("leave {} after the last open for reviews", span(in_ms(plan.delay))));
     }
     steps.push("wait for the queue, and reconcile; any finding stops it".to_owned());
-    steps.push(match procedure.pay_limits() {
+    steps.push(match plan.pay_limits {
         Some(_) => "release the winners' money, and wait until it is paid".to_owned(),
         None => "credit the winners, whom finance has to pay".to_owned(),
     });
@@ -159,6 +173,19 @@ fn steps(procedure: Procedure<'_>, plan: &FinishPlan, out: &Path) -> Vec<String>
     }
     steps.push(format!("write winners, statements, ledger, signed report and archive to {}", out.display()));
     steps
+}
+
+/// Says who has paid the winners, or has to.
+fn winners_sentence(plan: &FinishPlan, remains: Remains, has_tax: bool) -> String {
+    let tax = if has_tax { " hongbao writes no tax file for payments that it has not made." } else { "" };
+    match plan.pay_limits {
+        Some(_) if remains.unreleased.is_zero() => {
+            format!("hongbao has paid all that did not lapse: do not pay from {WINNERS}.")
+        }
+        Some(_) => format!("hongbao pays the winners, and could not pay all: do not pay from {WINNERS}."),
+        None if remains.to_pay_by_hand.is_zero() => format!("No winner is left to pay by hand.{tax}"),
+        None => format!("hongbao has paid nobody: finance pays the winners from {WINNERS}.{tax}"),
+    }
 }
 
 fn postponed(wait: Wait, plan: &FinishPlan) -> OpError {
@@ -239,37 +266,75 @@ impl FinishArgs {
         Ok(with_ids)
     }
 
+    /// Writes finance's files while some winners are unpaid, with a note that says what is open. Returns false
+    /// for any other wait.
+    async fn write_provisional(&self, procedure: Procedure<'_>, wait: Wait) -> Result<bool> {
+        let Wait::Payouts { unpaid_fen, .. } = wait else { return Ok(false) };
+        eprintln!("==> writing provisional files");
+        let note = format!(
+            "These files are provisional: {}.\nhongbao pays the winners: do not pay from {WINNERS}. \
+             `event finish` replaces the files once all is paid or has lapsed.\n\n\
+             这些文件为暂定版本：尚有 {unpaid_fen} 元未支付。中奖款由 hongbao 支付，请勿按 {WINNERS} 付款。\n",
+            wait.summary(&procedure.build.manifest.timezone)
+        );
+        let file = self.out.join(PROVISIONAL);
+        RealDisk
+            .publish(&file, note.as_bytes())
+            .context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
+        let mut report = procedure.money.reconcile(procedure.connected).await?;
+        self.write_report(procedure, &mut report).await?;
+        export(procedure, &self.out).await?;
+        Ok(true)
+    }
+
+    fn remove_provisional_note(&self) -> Result<()> {
+        let note = self.out.join(PROVISIONAL);
+        if !note.exists() {
+            return Ok(());
+        }
+        RealDisk.remove(&note).context(ErrorKind::Other, format_args!("removing {}", note.display()))
+    }
+
     async fn conclude(
         &self,
         procedure: Procedure<'_>,
+        plan: &FinishPlan,
         archive: &Archive,
         taxes: &[tax::Exported],
         mut shown: Value,
         format: Format,
     ) -> Result<()> {
         let build = procedure.build;
-        let statement = SponsorStatement::with_accounts(procedure.money.statement().await?, build);
+        let kv = &*procedure.money.sources().kv;
+        let statement =
+            SponsorStatement::with_accounts(procedure.money.statement().await?, kv, build).await?;
+        let connected = procedure.connected;
+        let details: EventDetails = connected.get(&format!("/v1/events/{}", build.manifest.build)).await?;
+        let payouts = payout::report(connected).await?;
+        let book = cash::read(kv, build).await?;
+        let remains = unpaid::remains(connected, &payouts, &details.summary, &book).await?;
         let archive_file = archive_in(&self.out, &build.manifest.event);
         let files = [WINNERS, STATEMENTS, LEDGER, REPORT].map(|name| self.out.join(name));
         let mut files: Vec<String> =
             files.iter().chain([&archive_file]).map(|file| file.display().to_string()).collect();
         files.extend(taxes.iter().map(|month| month.file.clone()));
-        let next = delete_command(&self.place.build, &archive_file) + &self.place.target.options();
+        let options = self.place.target.options();
+        let next = remains.step(build.manifest.build, &archive_file);
+        let next_line = command_line(&next, Some(&self.place.build)) + &options;
         shown["finished"] = json!(true);
         shown["archive"] = json!(archive.signed().id());
         shown["totals"] = json!(archive.summary().totals);
         shown["taxes"] = json!(taxes);
         shown["files"] = json!(files);
-        shown["next_command"] = json!(next);
-        let delete = Command::EventDelete
-            .of(build.manifest.build)
-            .with(["--archive", &archive_file.to_string_lossy()]);
-        shown["next"] = json!(shell::hint::advise(delete, Some(&self.place.build)));
-        let winners = match procedure.pay_limits() {
-            Some(_) => format!("hongbao has paid all that did not lapse: do not pay from {WINNERS}."),
-            None => format!("hongbao has paid nobody: finance pays the winners from {WINNERS}."),
+        shown["unreleased_fen"] = json!(remains.unreleased);
+        shown["next_command"] = json!(delete_command(&self.place.build, &archive_file) + &options);
+        shown["next"] = json!(shell::hint::advise(next, Some(&self.place.build)));
+        let winners = winners_sentence(plan, remains, build.manifest.tax_rate().is_some());
+        let due = |it: &tax::Exported| {
+            let returns: Vec<String> =
+                crate::cli::export::tax::returns(it).map(|line| format!("\n  {line}")).collect();
+            format!("\nTax to file for {}: {} yuan.{}", it.month, plain_yuan(it.tax_fen), returns.concat())
         };
-        let due = |it: &tax::Exported| format!("\nTax to file for {}: {} yuan.", it.month, it.tax_fen);
         let due: Vec<String> = taxes.iter().map(due).collect();
         let lines = [
             statement.to_table(),
@@ -279,11 +344,10 @@ impl FinishArgs {
                 crate::cli::archive::totals(archive.summary().totals)
             ),
             format!("  {}", files.join("\n  ")),
-            format!(
-                "{winners} Finance returns the refunded and lapsed money to the sponsors.{}",
-                due.concat()
-            ),
-            format!("Back up these files and {}. Then you can free the nodes: {next}", build.path.display()),
+            format!("{winners}{}", due.concat()),
+            format!("Back up these files and {}.", build.path.display()),
+            remains_sentence(remains, &build.manifest.timezone, details.now_ms),
+            format!("Next: {next_line}"),
         ];
         print(format, &shown, |_| lines.join("\n"))
     }

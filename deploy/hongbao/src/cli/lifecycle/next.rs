@@ -1,18 +1,24 @@
 //! Shows the next command in an event's life, with the files that lie near the caller.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use admin::advice::{Command, Next};
-use admin::api::history::{EventDetails, Stage};
+use admin::api::history::{EventDetails, EventSummary, Stage};
+use admin::clients;
 use admin::connection::Connected;
-use admin::lifecycle::next;
+use admin::error::Result;
+use admin::event::distribute::BuildDir;
+use admin::lifecycle::next::{self, Remains};
+use admin::lifecycle::unpaid;
 use admin::lifecycle::wait::{Unpaid, Wait};
-use admin::money::payout;
+use admin::money::{cash, payout};
 use admin::text::{closing_folder, local_time, shell_word};
 use shell::hint::{self, Advised, quoted};
 use shell::nearby;
 use shell::options::Target;
 use ticket::id::BuildId;
+use world::UnixMs;
 use world::disk::RealDisk;
 
 /// The state of an event in a sentence, and the command that follows.
@@ -43,11 +49,48 @@ fn find_archive(places: &[PathBuf], event: &str, build: BuildId) -> Option<PathB
     places.iter().map(|folder| archive_in(folder, event)).find(is_own)
 }
 
-/// Reads what an event's payouts wait for. A cluster that cannot tell counts as having none.
-async fn unpaid(connected: &Connected, build: BuildId) -> Option<Wait> {
-    let report = payout::report(connected).await.ok()?;
-    let own = report.builds.iter().find(|payouts| payouts.mandate.terms().build == build)?;
-    Wait::of_payouts(own, report.now_ms)
+/// Reads what an event's payouts wait for, and what is left to do after its refund. `directory` has the entries of
+/// the cash book that a restore has lost.
+async fn open_money(
+    connected: &Connected,
+    event: &EventSummary,
+    directory: Option<&Path>,
+) -> Result<(Option<Wait>, Remains)> {
+    if !matches!(event.state, Stage::Closed | Stage::Refunded) {
+        return Ok((None, Remains::default()));
+    }
+    let report = payout::report(connected).await?;
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    let wait = unpaid::read(connected, &kv, &report, event.build).await?;
+    let Some(directory) = directory.filter(|_| event.state == Stage::Refunded) else {
+        return Ok((wait, Remains::unknown(event)));
+    };
+    let book = cash::read(&kv, &BuildDir::load(Arc::new(RealDisk), directory)?).await?;
+    Ok((wait, unpaid::remains(connected, &report, event, &book).await?))
+}
+
+/// Says what is left to do for a refunded event that has an archive.
+pub(super) fn remains_sentence(remains: Remains, timezone: &str, now: UnixMs) -> String {
+    let Remains { unreleased, to_pay_by_hand, to_transfer, returns_until } = remains;
+    if !unreleased.is_zero() {
+        return format!(
+            "{unreleased} yuan are credited to winners, but neither paid nor refunded. If they cannot be released, \
+             go on with `refund show`, and delete the event with --accept unreleased."
+        );
+    }
+    let tasks = [(to_pay_by_hand, "paid to winners by hand"), (to_transfer, "transferred to sponsors")];
+    let open = tasks.into_iter().filter(|(fen, _)| !fen.is_zero());
+    let open: Vec<String> = open.map(|(fen, task)| format!("{fen} yuan as {task}")).collect();
+    if !open.is_empty() {
+        return format!("Finance has yet to book {}.", open.join(", and "));
+    }
+    match returns_until.filter(|until| now < *until) {
+        Some(until) => format!(
+            "It is finished. Keep it until {}, so that payments which come back can be booked.",
+            local_time(until, timezone)
+        ),
+        None => "It is finished. Back up its files before you delete it.".to_owned(),
+    }
 }
 
 fn slots_sentence(details: &EventDetails) -> String {
@@ -65,7 +108,7 @@ fn slots_sentence(details: &EventDetails) -> String {
     format!("Slot {} runs until {}. Wait until the last slot is over.", slot.id, time(slot.end_ms))
 }
 
-fn state_sentence(details: &EventDetails, wait: Option<Wait>, has_archive: bool) -> String {
+fn state_sentence(details: &EventDetails, wait: Option<Wait>, remains: Remains, has_archive: bool) -> String {
     let summary = &details.summary;
     if let Some(wait) = wait {
         let awaits_bank = matches!(wait, Wait::Payouts { cause: Unpaid::BankAnswer, .. });
@@ -77,9 +120,7 @@ fn state_sentence(details: &EventDetails, wait: Option<Wait>, has_archive: bool)
         Stage::Open | Stage::Paused => slots_sentence(details),
         Stage::Closed => "Its grace period is over.".to_owned(),
         Stage::Ended => "Its refund is incomplete.".to_owned(),
-        Stage::Refunded if has_archive => {
-            "It is finished. Back up its files before you delete it.".to_owned()
-        }
+        Stage::Refunded if has_archive => remains_sentence(remains, &summary.timezone, details.now_ms),
         Stage::Refunded => "No archive of it lies here.".to_owned(),
         Stage::Deleting => "Its deletion is incomplete.".to_owned(),
         Stage::Deleted => {
@@ -90,7 +131,7 @@ fn state_sentence(details: &EventDetails, wait: Option<Wait>, has_archive: bool)
 }
 
 /// Writes advice as a command line. A `directory` that was not found is a placeholder for `shell::hint`.
-fn command_line(next: &Next, directory: Option<&Path>) -> String {
+pub(super) fn command_line(next: &Next, directory: Option<&Path>) -> String {
     if next.build.is_none() {
         return next.to_string();
     }
@@ -115,9 +156,12 @@ impl NextStep {
         let places = nearby::places(named);
         let directory = nearby::find_directory(&places, details);
         let archive = find_archive(&places, &next::id_of(&details.summary), build);
-        let wait = next::wait(details, unpaid(connected, build).await);
-        let mut sentence = state_sentence(details, wait, archive.is_some());
-        let Some(next) = next::step(details, wait, archive.as_deref()) else {
+        // A cluster that cannot tell must not keep the event from being shown.
+        let open = open_money(connected, &details.summary, directory.as_deref()).await;
+        let (unpaid, remains) = open.unwrap_or((None, Remains::unknown(&details.summary)));
+        let wait = next::wait(details, unpaid);
+        let mut sentence = state_sentence(details, wait, remains, archive.is_some());
+        let Some(next) = next::step(details, wait, remains, archive.as_deref()) else {
             return NextStep { sentence, command: None, advised: None };
         };
         let line = command_line(&next, directory.as_deref());

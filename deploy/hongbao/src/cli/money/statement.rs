@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use admin::clients;
 use admin::error::Result;
 use admin::event::distribute::BuildDir;
 use admin::event::names::event_name;
 use admin::money::support::Support;
 use admin::text::event_title;
+use kvsvr::api::Kv;
 use payment::refund::{Payouts, Shares, Statement};
 use serde_json::{Value, json};
 use shell::options::{Target, newest, open_archive};
@@ -20,6 +22,7 @@ use ticket::money::{Tally, yuan};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
+use super::due::Due;
 use crate::cli::amendments;
 
 const NO_ACCOUNTS: &str = "To see the sponsors' accounts, add --build with the build directory.";
@@ -36,17 +39,26 @@ pub(crate) struct SponsorStatement {
     accounts: Option<BTreeMap<u32, BTreeSet<String>>>,
     /// The event's time zone; empty for UTC, as without the build directory.
     timezone: String,
+    /// `None` without the build directory.
+    due: Option<Due>,
 }
 
 impl SponsorStatement {
-    pub fn with_accounts(statement: Statement, build: &BuildDir) -> SponsorStatement {
+    /// Adds the sponsors' accounts, and what the cash book says is still due.
+    pub async fn with_accounts(
+        statement: Statement,
+        kv: &dyn Kv,
+        build: &BuildDir,
+    ) -> Result<SponsorStatement> {
         let accounts = Some(finance::sponsor::accounts(&build.manifest));
-        SponsorStatement {
+        let due = Some(Due::read(kv, &statement, build).await?);
+        Ok(SponsorStatement {
             statement,
             name: build.name(),
             accounts,
             timezone: build.manifest.timezone.clone(),
-        }
+            due,
+        })
     }
 
     /// Reads the statement of a build, by default the active one. `build` is a directory or an id: support
@@ -60,12 +72,13 @@ impl SponsorStatement {
                 let build = newest(&connected, dir)?;
                 build.check_edition(&connected).await?;
                 let statement = support.statement(&build.manifest).await?;
-                Ok(SponsorStatement::with_accounts(statement, &build))
+                let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+                SponsorStatement::with_accounts(statement, &kv, &build).await
             }
             (_, id) => {
                 let statement = support.statement_by_node(id).await?;
                 let name = event_name(&connected, id).await.unwrap_or_default();
-                Ok(SponsorStatement { statement, name, accounts: None, timezone: String::new() })
+                Ok(SponsorStatement { statement, name, accounts: None, timezone: String::new(), due: None })
             }
         }
     }
@@ -74,7 +87,7 @@ impl SponsorStatement {
     pub async fn of_archive(file: &Path, dir: &Path) -> Result<SponsorStatement> {
         let (archive, build) = open_archive(file, dir)?;
         let statement = admin::money::support::statement(&*archive, &build.manifest).await?;
-        Ok(SponsorStatement::with_accounts(statement, &build))
+        SponsorStatement::with_accounts(statement, &*archive, &build).await
     }
 
     /// Returns a sponsor's accounts; `None` without the build directory.
@@ -88,6 +101,7 @@ impl SponsorStatement {
         for (at, sponsor) in self.statement.sponsors.iter().enumerate() {
             shown["sponsors"][at]["accounts"] = json!(self.accounts_of(sponsor.sponsor_id));
         }
+        self.due.iter().for_each(|due| due.add_to(&mut shown));
         shown
     }
 
@@ -104,6 +118,7 @@ impl SponsorStatement {
         rows.push_str(&table(&head, sponsors.chain([total])));
         rows.extend(self.payouts_table().map(|payouts| format!("\n{payouts}")));
         rows.push_str(&amendments::show(&self.statement.amendments, &self.timezone));
+        rows.extend(self.due.iter().flat_map(Due::lines).map(|line| format!("\n{line}")));
         match &self.accounts {
             None => format!("{rows}\n{NO_ACCOUNTS}"),
             Some(accounts) if accounts.values().any(|own| own.len() > 1) => {
@@ -158,7 +173,7 @@ mod tests {
             Statement { event, sponsors: vec![acme], total: Shares::default(), amendments: Vec::new() };
         let accounts =
             accounts.map(|own| BTreeMap::from([(4, own.iter().map(ToString::to_string).collect())]));
-        SponsorStatement { statement, name: String::new(), accounts, timezone: String::new() }
+        SponsorStatement { statement, name: String::new(), accounts, timezone: String::new(), due: None }
     }
 
     #[test]

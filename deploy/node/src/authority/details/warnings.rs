@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use admin::event::amend::words;
 use admin::security::details::Worded;
 use admin::text::local_date;
 use ticket::haul::LEGAL_MAX;
 use ticket::manifest::Manifest;
 use ticket::money::{Tally, yuan};
+use ticket::succession;
+use world::text::Language;
 
 use super::plan::Plan;
 use super::{LIST_MAX, shortened};
@@ -113,6 +116,11 @@ pub(super) fn of_changes(before: &Manifest, after: &Manifest) -> Vec<Worded> {
         zh: format!("{sponsor} 的退款账户由 {was} 改为 {is}，请向赞助商本人核实"),
     });
     let mut warnings: Vec<Worded> = accounts.collect();
+    for moved in succession::changes(before, after).moves {
+        let [en, zh] =
+            [Language::English, Language::Chinese].map(|language| words::moved(&moved, after, language));
+        warnings.push(Worded { en, zh });
+    }
     let links = |manifest: &Manifest| manifest.campaign.as_ref().map(|campaign| campaign.brand.links.clone());
     let known = links(before).unwrap_or_default();
     for (sponsor_id, link) in links(after).unwrap_or_default() {

@@ -21,7 +21,7 @@ pub(super) fn end_elsewhere(path: &str, body: &[u8]) -> Option<End> {
 fn end_of_money_step(request: MoneyRequest) -> Option<End> {
     match request.step {
         MoneyStep::Credited(end) | MoneyStep::Refunded(end) => Some(end),
-        MoneyStep::Delay { .. } => None,
+        MoneyStep::Delay { .. } | MoneyStep::Book(_) => None,
         MoneyStep::Credit { .. } => {
             let message =
                 "crediting continues on the treasurer's machine; a later entry has the outcome".to_owned();

@@ -1,7 +1,7 @@
 //! `hongbao payout export`: stores orders, and then writes all open ones to a signed file.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::clients;
@@ -24,6 +24,7 @@ use ticket::id::BuildId;
 use ticket::manifest::signature_path;
 use ticket::money::{Fen, Tally};
 use ticket::user::Login;
+use world::disk::RealDisk;
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
 use crate::cli::export::{failure, language_of_headers};
@@ -59,6 +60,9 @@ pub struct Export {
     /// List the open orders of earlier exports although the profile has no column that marks them
     #[arg(long, conflicts_with = "new", requires = "profile")]
     repeat: bool,
+    /// Write the bank file with this number again, byte for byte, and make no order
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["new", "minimum", "maximum", "payees", "profile", "short_ids"])]
+    again: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -67,6 +71,8 @@ struct Exported<'a> {
     build: BuildId,
     dry_run: bool,
     file: String,
+    /// The file's number among the event's bank files; `None` if it has no orders.
+    number: Option<u32>,
     /// BLAKE3 of the file; `None` in a dry run.
     digest: Option<Digest>,
     /// All orders of the file.
@@ -92,7 +98,10 @@ impl OrderFile for BankFile {
 
 /// Runs `payout export`. Exits with 7 while payouts are paused, payers may still pay, or an approval is missing.
 pub(super) async fn run(export: Export, format: Format) -> Result<()> {
-    let Export { options, out, minimum, maximum, payees, profile, short_ids, new, repeat } = export;
+    let Export { options, out, minimum, maximum, payees, profile, short_ids, new, repeat, again } = export;
+    if let Some(number) = again {
+        return Box::pin(write_again(options, number, &out, format)).await;
+    }
     FileKind::of(&out).map_err(failure)?;
     let profile = Profile::load(profile.as_deref()).map_err(failure)?;
     let payees = payees.map(|path| Payees::load(&path, &profile)).transpose().map_err(failure)?;
@@ -102,8 +111,8 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
     let template = template.in_language(language_of_headers(&out));
     let dry_run = options.dry_run;
     let target = StepTarget::connect(options).await?;
-    let bounds = bounds(target.connected.cluster.payout.as_ref(), minimum, maximum)?;
     let session = target.session().await?;
+    let bounds = bounds(session.settings(), minimum, maximum)?;
     eprintln!("hongbao: reading the purses");
     let list = match summary.zip(payable.as_deref()) {
         Some((summary, users)) => Some(with_known(summary, users, &target).await?),
@@ -123,7 +132,8 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
     let mut digest = None;
     if !dry_run {
         let zone = timezone(&target.build.manifest.timezone);
-        let table = BankFile(OrderTable::create(&out, template, zone).map_err(failure)?);
+        let table =
+            BankFile(OrderTable::create(plan.kept_path(&RealDisk)?, template, zone).map_err(failure)?);
         if plan.has_orders() {
             target.confirm(describe(&outlook, list)).await?;
         }
@@ -142,20 +152,51 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
         build: manifest.build,
         dry_run,
         file,
+        number: plan.number(),
         digest,
         listed,
         list,
         outlook,
     };
-    print(format, &exported, |Exported { file, outlook, .. }| {
-        let signature = signature_path(&out);
-        let end = if dry_run {
-            DRY_RUN.to_owned()
-        } else {
-            format!("wrote {file}, and its signature to {}", signature.display())
-        };
-        format!("{}\n{end}", describe(outlook, list))
-    })
+    let end = written(&out, plan.number(), dry_run);
+    print(format, &exported, |Exported { outlook, .. }| format!("{}\n{end}", describe(outlook, list)))
+}
+
+fn written(out: &Path, number: Option<u32>, dry_run: bool) -> String {
+    if dry_run {
+        return DRY_RUN.to_owned();
+    }
+    let number = number.map(|number| format!("; it is bank file {number}")).unwrap_or_default();
+    format!("wrote {}, and its signature to {}{number}", out.display(), signature_path(out).display())
+}
+
+/// Runs `payout export --again`.
+async fn write_again(options: StepOptions, number: u32, out: &Path, format: Format) -> Result<()> {
+    let dry_run = options.dry_run;
+    let target = StepTarget::connect(options).await?;
+    let session = target.session().await?;
+    let file = session.plan_export_again(number, out).await?;
+    let preview = format!(
+        "bank file {number} has {}; pay it only if it has never reached the bank",
+        orders(file.orders)
+    );
+    if !dry_run {
+        target.confirm(preview.clone()).await?;
+        session.export_again(file, out).await?;
+    }
+    let manifest = &target.build.manifest;
+    let exported = Exported {
+        event: &manifest.event,
+        build: manifest.build,
+        dry_run,
+        file: out.display().to_string(),
+        number: Some(number),
+        digest: Some(file.digest).filter(|_| !dry_run),
+        listed: file.orders,
+        list: None,
+        outlook: ExportOutlook { repeated: file.orders, ..ExportOutlook::default() },
+    };
+    print(format, &exported, |_| format!("{preview}\n{}", written(out, Some(number), dry_run)))
 }
 
 fn warn_of_repeats(repeated: Tally) {

@@ -37,7 +37,16 @@ fn commands() -> [(&'static str, PurseCommand); 10] {
         ("conclude", PurseCommand::Conclude { id, conclusion: Conclusion::Paid(amount), at }),
         ("note", PurseCommand::Note { purse, orders: 0, note: None }),
         ("reduce", PurseCommand::Reduce { id, amount }),
-        ("correct", PurseCommand::Correct { id, concluded_ms: at, conclusion: Conclusion::Paid(amount), at }),
+        (
+            "correct",
+            PurseCommand::Correct {
+                id,
+                concluded_ms: at,
+                conclusion: Conclusion::Paid(amount),
+                at,
+                keeps_history: true,
+            },
+        ),
         ("recover", PurseCommand::Recover(Box::new(Purse::new(release)))),
         ("request", PurseCommand::Request(id)),
         ("lapse", PurseCommand::Lapse { purse, total: amount }),

@@ -68,6 +68,7 @@ pub(super) fn all() -> Vec<Card> {
         .chain(releases())
         .chain(of_files())
         .chain(of_terms())
+        .chain(of_cash())
         .chain(of_trust())
         .chain([deletion()])
         .collect()
@@ -96,6 +97,7 @@ fn activation() -> Card {
         sent(F::Starts, "/event", starting_at(NEXT_BUILD, 8_999)),
         sent(F::Ends, "/event/slots/1/end_ms", 20_000),
         sent(F::Accepted, "/accept", ["past-slots"]),
+        row(F::Way, [Change::PaidByHand(NEXT_BUILD)]),
         row(
             F::EndsEvent,
             [Change::Event(EventRecord { event: "f".to_owned(), ..event(EventState::Closed, Some(1)) })],
@@ -128,6 +130,7 @@ pub(super) fn launch() -> Card {
         sent(F::Starts, "/slots", starting_at(NEXT_BUILD, 8_999).slots),
         sent(F::Ends, "/slots/1/end_ms", 20_000),
         sent(F::Delay, "/delay_ms", 0),
+        row(F::Way, [Change::PaidByHand(NEXT_BUILD)]),
         row(F::Backend, [mandate(Terms { build: NEXT_BUILD, ..terms(Backend::File) })]),
     ])
 }
@@ -321,6 +324,34 @@ fn of_terms() -> Vec<Card> {
             row(F::PausedAt, [Change::Paused("eve", 2, "rain")]),
             row(F::PauseReason, [Change::Paused("eve", 2, "snow")]),
         ]),
+    ]
+}
+
+fn of_cash() -> Vec<Card> {
+    let booking = |title, fact: Value| {
+        let request = json!({ "build": BUILD, "step": { "book": fact }, "reason": "" });
+        Card::new(title, MONEY, request, EventState::Ended).after([Change::PaidByHand(BUILD)])
+    };
+    let settlement = |title, kind: &str| {
+        booking(title, json!({ kind: { "sponsor_id": 1, "fen": 70, "reference": "T-1" } })).with([
+            sent(F::Sponsor, &format!("/step/book/{kind}/sponsor_id"), 2),
+            sent(F::Amount, &format!("/step/book/{kind}/fen"), 71),
+            sent(F::Reference, &format!("/step/book/{kind}/reference"), "T-2"),
+        ])
+    };
+    vec![
+        booking("another way", json!({ "way": { "number": 1, "way": "wallet" } })).with([sent(
+            F::Way,
+            "/step/book/way/way",
+            "file",
+        )]),
+        booking("a payment by hand", json!({ "paid_by_hand": { "fen": 70 } })).with([sent(
+            F::Amount,
+            "/step/book/paid_by_hand/fen",
+            71,
+        )]),
+        settlement("a transfer", "transferred"),
+        settlement("a deposit that never arrived", "taken_back"),
     ]
 }
 

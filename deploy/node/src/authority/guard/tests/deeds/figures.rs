@@ -26,7 +26,7 @@ fn every_figure() -> Vec<FigureName> {
         PaidAfterAll Letters Person ValidFor CheckCode InvitedBy Login LargestPacket LargestWin LimitPerUser
         LimitPerSponsor LimitPerSlot LimitPerDay DefaultAllowance Slot CutSlots LastOpen File OrderMax PausedBy
         PausedAt PauseReason Amendments Logged LastExport Stated Credited Refunded Unreleased Archive Keys Covered
-        Issuer Audiences UserClaim UserPrefix AllowanceClaim LoginKeys
+        Issuer Audiences UserClaim UserPrefix AllowanceClaim LoginKeys Way Sponsor Amount Reference
     );
     names.to_vec()
 }
@@ -35,6 +35,7 @@ fn every_step() -> Vec<StepKind> {
     let kinds = every!(StepKind:
         Activate Amend UndoAmendment Reinstate Close Reopen Refund Credit Release Follow Export Import Lapse CloseOrders
         ReviseTerms CatchUp ResumePayouts Purge Delete ActivateKeys AddLogin AddTreasurer StartEarly ShortenDelay
+        Reroute BookPaidByHand BookTransfer TakeDepositBack
     );
     kinds.to_vec()
 }

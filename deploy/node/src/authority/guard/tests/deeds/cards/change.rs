@@ -37,6 +37,8 @@ pub enum Change {
     /// Pauses payouts: by whom, when, and why.
     Paused(&'static str, u64, &'static str),
     Delay(u64),
+    /// Gives all nodes a cash book, and launches this build without a back end.
+    PaidByHand(BuildId),
     Time(UnixMs),
     Restored,
     /// Installs the sessions' record, and puts its revision into the body here.
@@ -194,6 +196,12 @@ impl Change {
                 office.store_mandate(terms(Backend::Wallet), Some(pause)).await;
             }
             Change::Delay(delay_ms) => delay::impose(kv, BUILD, *delay_ms, NOW).await.expect("stored"),
+            Change::PaidByHand(build) => {
+                kv.txn(Vec::new(), vec![crate::peers::upgraded::CASH.put()]).await.expect("written");
+                crate::payouts::cash::begin(kv, *build, payment::cash::Way::ByHand, NOW)
+                    .await
+                    .expect("stored");
+            }
             Change::Time(at) => office.clock.advance(at.since(NOW)),
             Change::Restored => {
                 let restored = json!({

@@ -1,0 +1,258 @@
+//! A treasurer's entries in the cash book, and the way in which an event's winners are paid.
+//!
+//! The build directory keeps a copy of the book in `payouts/cash.json`, which outlasts a restore. Readers take the
+//! entries of both.
+//!
+//! Invariants: no more is booked for a sponsor than is due. A booking succeeds only once the directory has it.
+
+use std::path::PathBuf;
+
+use kvsvr::api::Kv;
+use payment::cash::{self, CashBook, Entry, Fact, Settlement, Way};
+use payment::payout::settings::Backend;
+use serde::{Deserialize, Serialize};
+use ticket::control::{FORMAT, decode, encode};
+use ticket::id::BuildId;
+use ticket::money::Fen;
+
+use crate::advice::Command;
+use crate::connection::Connected;
+use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
+use crate::money::release::Treasury;
+use crate::money::{payout, restored};
+use crate::security::people::MoneyStep;
+
+const FILE: &str = "cash.json";
+
+#[derive(Serialize, Deserialize)]
+struct StoredBook {
+    format: u32,
+    entries: Vec<Entry>,
+}
+
+/// What a treasurer wants to book. [`Treasury::plan_booking`] finds the figures.
+#[derive(Clone, Debug)]
+pub enum Booking {
+    /// The event is to be paid as the cluster pays now.
+    Reroute,
+    PaidByHand,
+    /// Without a sum, all that is due.
+    Transferred {
+        sponsor_id: u32,
+        fen: Option<Fen>,
+        reference: String,
+    },
+    TakenBack(Settlement),
+}
+
+/// An entry that has changed nothing yet.
+#[derive(Clone, Debug)]
+pub struct BookingPlan {
+    pub fact: Fact,
+    /// False if the cluster's book says this already.
+    pub is_new: bool,
+}
+
+fn folder(build: &BuildDir) -> PathBuf {
+    build.path.join("payouts")
+}
+
+/// Reads the cash book of a build from the cluster or an archive, with the entries that only its directories have.
+pub async fn read(kv: &dyn Kv, build: &BuildDir) -> Result<CashBook> {
+    let mut book = CashBook::read(kv, build.manifest.build).await?;
+    // A damaged log of amendments must not stop the payments.
+    for dir in [build].into_iter().chain(&build.editions().unwrap_or_default()) {
+        add_copy(&mut book, dir)?;
+    }
+    Ok(book)
+}
+
+fn add_copy(book: &mut CashBook, dir: &BuildDir) -> Result<()> {
+    let path = folder(dir).join(FILE);
+    if !dir.disk.exists(&path) {
+        return Ok(());
+    }
+    let doing = format!("reading {} (copy it back from a backup)", path.display());
+    let bytes = dir.disk.read(&path).context(ErrorKind::Other, &doing)?;
+    let copy: StoredBook = decode(FILE, &bytes).context(ErrorKind::Unverified, &doing)?;
+    copy.entries.into_iter().for_each(|entry| book.add(entry));
+    Ok(())
+}
+
+fn write_copy(book: &CashBook, dir: &BuildDir) -> Result<()> {
+    let copy = StoredBook { format: FORMAT, entries: book.entries().into_iter().cloned().collect() };
+    let path = folder(dir).join(FILE);
+    let doing = format!("cannot copy the cash book to {}; repeat the command", path.display());
+    dir.disk.create_dir_all(&folder(dir)).context(ErrorKind::Other, &doing)?;
+    dir.disk.publish(&path, &encode(&copy)).context(ErrorKind::Other, &doing)
+}
+
+/// Adds the entries that another treasurer's directory has to this one's.
+pub(crate) fn merge(build: &BuildDir, other: &BuildDir) -> Result<()> {
+    let mut own = CashBook::default();
+    add_copy(&mut own, build)?;
+    let mut both = own.clone();
+    add_copy(&mut both, other)?;
+    if both == own { Ok(()) } else { write_copy(&both, build) }
+}
+
+/// Refuses to pay an event another way than its own. `backend` is the one that would pay.
+pub fn check_way(build: BuildId, way: Option<Way>, backend: Option<Backend>) -> Result<()> {
+    let wanted = Way::of(backend);
+    let Some(way) = way.filter(|way| *way != wanted) else { return Ok(()) };
+    let message = format!(
+        "the winners of build {build} are paid {way}, not {wanted}. If none of them has been paid, two \
+         treasurers can change that with `hongbao payout reroute --build DIR`"
+    );
+    let refusal = OpError::new(ErrorKind::Refused, message);
+    // Only finance knows whether it has paid by hand, so no program is told to go on.
+    Err(if way == Way::ByHand { refusal } else { refusal.advising(Command::PayoutReroute.of(build)) })
+}
+
+impl Treasury {
+    pub async fn cash_book(&self) -> Result<CashBook> {
+        read(&*self.money().sources().kv, self.build()).await
+    }
+
+    /// Returns the event's way of paying; `None` if an earlier version launched it, and its payouts have not begun.
+    pub async fn way(&self) -> Result<Option<Way>> {
+        match self.terms_in_force().await? {
+            Some(signed) => Ok(Some(Way::Through(signed.terms.backend))),
+            None => Ok(self.cash_book().await?.way()),
+        }
+    }
+
+    /// Refuses an event without a way of paying that has ended with credits, because finance may have paid them.
+    pub(crate) async fn check_unpaid(&self) -> Result<()> {
+        let money = self.money();
+        if !money.is_refunded().await? || money.statement().await?.total.credited.fen.is_zero() {
+            return Ok(());
+        }
+        let message = format!(
+            "event {} has ended without payouts, so finance may have paid its winners by hand. If it has, run \
+             `hongbao payout by-hand --build DIR`. If it has paid nobody, run `hongbao payout reroute --build DIR`",
+            self.build().title()
+        );
+        Err(OpError::new(ErrorKind::Refused, message))
+    }
+
+    /// Returns the entry that [`Treasury::book`] would add. Changes nothing.
+    pub async fn plan_booking(&self, connected: &Connected, booking: &Booking) -> Result<BookingPlan> {
+        let kv = &*self.money().sources().kv;
+        let build = self.build().manifest.build;
+        restored::check_caught_up(kv, build).await?;
+        self.money().active_event().await?;
+        let in_cluster = CashBook::read(kv, build).await?;
+        let book = self.cash_book().await?;
+        let fact = match booking.clone() {
+            Booking::Reroute => return self.plan_reroute(connected, &in_cluster, &book).await,
+            Booking::PaidByHand => Fact::PaidByHand { fen: self.credited_for_hand().await? },
+            Booking::Transferred { sponsor_id, fen, reference } => {
+                self.plan_settlement(Fact::Transferred, &book, sponsor_id, fen, reference).await?
+            }
+            Booking::TakenBack(Settlement { sponsor_id, fen, reference }) => {
+                self.plan_settlement(Fact::TakenBack, &book, sponsor_id, Some(fen), reference).await?
+            }
+        };
+        Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact })
+    }
+
+    async fn plan_reroute(
+        &self,
+        connected: &Connected,
+        in_cluster: &CashBook,
+        book: &CashBook,
+    ) -> Result<BookingPlan> {
+        let way = Way::of(payout::report(connected).await?.backend);
+        let fact = Fact::Way { number: in_cluster.next_way_number(), way };
+        let obstacle = match self.terms_in_force().await? {
+            Some(signed) if Way::Through(signed.terms.backend) == way => None,
+            Some(_) => {
+                Some("hongbao has begun to pay it; after the deadline, `hongbao payout export` pays the rest")
+            }
+            None if book.paid_by_hand().is_some() => Some("finance has paid its winners by hand"),
+            None => return Ok(BookingPlan { fact, is_new: in_cluster.way() != Some(way) }),
+        };
+        match obstacle {
+            Some(why) => {
+                let message =
+                    format!("event {} keeps its way of paying, because {why}", self.build().title());
+                Err(OpError::new(ErrorKind::Refused, message))
+            }
+            None => Ok(BookingPlan { fact, is_new: false }),
+        }
+    }
+
+    /// Returns the money that finance has to pay by hand.
+    async fn credited_for_hand(&self) -> Result<Fen> {
+        let title = self.build().title();
+        if self.terms_in_force().await?.is_some() {
+            let message = format!("hongbao pays the winners of event {title}: see `hongbao payout status`");
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        self.check_refunded().await?;
+        Ok(self.money().statement().await?.total.credited.fen)
+    }
+
+    async fn check_refunded(&self) -> Result<()> {
+        if self.money().is_refunded().await? {
+            return Ok(());
+        }
+        let message = format!(
+            "event {} is not refunded, so its sums may change: finish it first",
+            self.build().title()
+        );
+        Err(OpError::new(ErrorKind::Refused, message))
+    }
+
+    async fn plan_settlement(
+        &self,
+        kind: fn(Settlement) -> Fact,
+        book: &CashBook,
+        sponsor_id: u32,
+        fen: Option<Fen>,
+        reference: String,
+    ) -> Result<Fact> {
+        let named = Settlement { sponsor_id, fen: Fen::ZERO, reference: reference.trim().to_owned() };
+        if let Some(known) = book.get(&kind(named.clone()).name()) {
+            let booked = known.fact.settlement().map(|known| known.fen).unwrap_or_default();
+            if fen.is_some_and(|fen| fen != booked) {
+                let message = format!(
+                    "{reference:?} is booked with {booked} yuan: give a further sum another --reference"
+                );
+                return Err(OpError::new(ErrorKind::Conflict, message));
+            }
+            return Ok(known.fact.clone());
+        }
+        self.check_refunded().await?;
+        let statement = self.money().statement().await?;
+        let own = statement.sponsors.iter().find(|line| line.sponsor_id == sponsor_id);
+        let returned = own.map(|line| cash::returned(&line.shares)).unwrap_or_default();
+        let due = book.returns(Some(sponsor_id), returned).due_fen;
+        let fen = fen.unwrap_or(due);
+        if fen.is_zero() || due < fen {
+            let sponsor = self.build().manifest.sponsor_label(sponsor_id);
+            let message = format!(
+                "{due} yuan are due to sponsor {sponsor}, so {fen} yuan cannot be booked: see `hongbao refund show \
+                 --build DIR`"
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(kind(Settlement { fen, ..named }))
+    }
+
+    /// Adds the planned entry. `Refused` until a second treasurer has approved it. It is safe to repeat.
+    pub async fn book(&self, connected: &Connected, plan: &BookingPlan, reason: &str) -> Result<()> {
+        if plan.is_new {
+            let booked = self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;
+            booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
+        }
+        self.copy_cash_book().await
+    }
+
+    /// Writes all entries to the build directory.
+    pub(crate) async fn copy_cash_book(&self) -> Result<()> {
+        write_copy(&self.cash_book().await?, self.build())
+    }
+}

@@ -1,0 +1,199 @@
+//! Numbers the files for a bank, and keeps each in the build directory so that it can be written again.
+//!
+//! ```text
+//!   entry "export" --> orders --> bank-files/<time> --> entry "bank file" --> copy to --out
+//! ```
+//! Invariant: a file leaves the build directory only after its entry is in the cash book. So an export that fails
+//! before that entry has told no bank of its orders, and one that fails after it can be completed from the directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use payment::cash::{BankFile, CashBook, Fact};
+use payment::payout::file::export::Listed;
+use payment::payout::file::signature;
+use payment::payout::mandate::Scope;
+use payment::payout::store;
+use ticket::digest::Digest;
+use ticket::money::Tally;
+use ticket::sign::SigningKey;
+use world::UnixMs;
+
+use super::session::PayoutSession;
+use super::{PayoutStep, seal};
+use crate::advice::Command;
+use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
+use crate::security::people::MoneyStep;
+
+const FOLDER: &str = "bank-files";
+
+/// The open orders that an export has read.
+#[derive(Default)]
+pub(super) struct Seen {
+    by_time: BTreeMap<UnixMs, Tally>,
+    listed: Tally,
+    listed_times: BTreeSet<UnixMs>,
+}
+
+impl Seen {
+    pub fn add(&mut self, order: &Listed, is_listed: bool) {
+        self.by_time.entry(order.made_ms).or_default().add(order.amount);
+        if is_listed {
+            self.listed.add(order.amount);
+            self.listed_times.insert(order.made_ms);
+        }
+    }
+
+    fn file(&self, number: u32, digest: Digest) -> BankFile {
+        let made_ms =
+            [self.listed_times.first(), self.listed_times.last()].map(|at| at.copied().unwrap_or_default());
+        let between = self.by_time.range(made_ms[0]..=made_ms[1]);
+        let open = between.fold(Tally::default(), |sum, (_, orders)| sum.plus(*orders));
+        BankFile { number, digest, orders: self.listed, made_ms, open }
+    }
+}
+
+/// Returns the mark which says that the file with this digest has not reached its `--out` yet.
+fn undelivered_mark(build: &BuildDir, digest: Digest) -> PathBuf {
+    build.path.join(FOLDER).join(format!("{digest}.undelivered"))
+}
+
+/// Finds a bank file in any directory of its build.
+fn find(build: &BuildDir, file: BankFile) -> Result<PathBuf> {
+    for dir in build.editions()? {
+        let folder = dir.path.join(FOLDER);
+        let mut paths =
+            dir.disk.list(&folder).unwrap_or_default().into_iter().rev().map(|name| folder.join(name));
+        if let Some(path) = paths.find(|path| signature::digest(&*dir.disk, path).ok() == Some(file.digest)) {
+            return Ok(path);
+        }
+    }
+    let message = format!(
+        "bank file {} is not in {}: use the build directory from which it was exported",
+        file.number,
+        build.path.join(FOLDER).display()
+    );
+    Err(OpError::new(ErrorKind::NotFound, message))
+}
+
+impl PayoutSession<'_> {
+    /// Returns the place in the build directory for this export's file, with the extension of `out`.
+    pub(super) fn kept_path(&self, out: &Path) -> PathBuf {
+        let name = self.purses.now().0.to_string();
+        self.build.path.join(FOLDER).join(name).with_extension(out.extension().unwrap_or_default())
+    }
+
+    /// Returns the number of the next file; `None` while a node has no cash book. Refuses while an earlier file
+    /// has not left the build directory, because its orders would seem to be at the bank.
+    pub(super) async fn next_file_number(&self, book: &CashBook, out: &Path) -> Result<Option<u32>> {
+        for file in book.bank_files().filter(|file| self.is_undelivered(*file)) {
+            if !self.is_payable(file, book).await? {
+                continue;
+            }
+            let words =
+                ["--again", &file.number.to_string(), "--out", &out.to_string_lossy()].map(str::to_owned);
+            let again = Command::PayoutExport.of(self.build.manifest.build).with(words);
+            let message = format!(
+                "an interrupted export has left bank file {} in the build directory: get it with `{again} --build DIR`",
+                file.number
+            );
+            return Err(OpError::new(ErrorKind::Refused, message).advising(again));
+        }
+        let last = book.bank_files().last().map_or(0, |file| file.number);
+        let is_upgraded = store::knows_cash(&*self.treasury.money().sources().kv).await?;
+        Ok(is_upgraded.then_some(last.saturating_add(1)))
+    }
+
+    /// Returns true if a file's orders are all open, none of their users is held, and no later file may have them.
+    async fn is_payable(&self, file: BankFile, book: &CashBook) -> Result<bool> {
+        let [oldest, newest] = file.made_ms;
+        if book.bank_files().any(|later| file.number < later.number && later.made_ms[0] <= newest) {
+            return Ok(false);
+        }
+        let mut open = Tally::default();
+        let mut listing = self.purses.listing();
+        while let Some(page) = listing.next_page().await.map_err(|error| self.failure(error).of_read())? {
+            let own = page.iter().filter(|order| (oldest..=newest).contains(&order.made_ms));
+            own.for_each(|order| open.add(order.amount));
+        }
+        Ok(open == file.open)
+    }
+
+    fn is_undelivered(&self, file: BankFile) -> bool {
+        self.build.disk.exists(&undelivered_mark(self.build, file.digest))
+    }
+
+    pub(super) async fn note(&self, fact: Fact) -> Result<()> {
+        let noted = self.treasury.money().announce(self.connected, MoneyStep::Book(fact), self.reason).await;
+        noted.map_err(|error| error.if_unknown("repeat the command, which is safe"))
+    }
+
+    /// Gives a kept file its number.
+    pub(super) async fn number(&self, number: u32, kept: &Path, seen: &Seen) -> Result<()> {
+        let digest = seal::digest(&*self.build.disk, kept)?;
+        let mark = undelivered_mark(self.build, digest);
+        self.build
+            .disk
+            .publish(&mark, b"")
+            .context(ErrorKind::Other, format_args!("writing {}", mark.display()))?;
+        self.note(Fact::BankFile(seen.file(number, digest))).await?;
+        self.treasury.copy_cash_book().await
+    }
+
+    /// Copies a kept file to `out`, and signs it there. Returns its digest.
+    pub(super) fn deliver(&self, kept: &Path, out: &Path, key: &SigningKey) -> Result<Digest> {
+        let disk = &*self.build.disk;
+        let bytes = disk.read(kept).context(ErrorKind::Other, format_args!("reading {}", kept.display()))?;
+        disk.publish(out, &bytes).context(ErrorKind::Other, format_args!("writing {}", out.display()))?;
+        let digest = seal::sign(disk, out, key)?;
+        let mark = undelivered_mark(self.build, digest);
+        if disk.exists(&mark) {
+            disk.remove(&mark).context(ErrorKind::Other, format_args!("removing {}", mark.display()))?;
+        }
+        Ok(digest)
+    }
+
+    /// Returns the bank file with this number, after checking that it can be written to `out`. Changes nothing.
+    pub async fn plan_export_again(&self, number: u32, out: &Path) -> Result<BankFile> {
+        let book = self.treasury.cash_book().await?;
+        let last = book.bank_files().last().map_or(0, |file| file.number);
+        let file = book.bank_files().find(|file| file.number == number);
+        let file = file
+            .context(ErrorKind::NotFound, format!("there is no bank file {number}; the event has {last}"))?;
+        let kept = find(self.build, file)?;
+        if !self.is_payable(file, &book).await? {
+            let message = format!(
+                "bank file {number} must not be paid any more, because some of its orders have a result, are on hold, \
+                 or are in a later file. Export without --again and --new to list those that are open; {} has the \
+                 file for your records",
+                kept.display()
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        if kept.extension() != out.extension() {
+            let extension = kept.extension().unwrap_or_default().display();
+            let message = format!("bank file {number} is a .{extension} file: give --out that extension");
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        }
+        if seal::digest(&*self.build.disk, out).is_ok_and(|digest| digest != file.digest) {
+            let message = format!("{} exists, and is another file: give --out another name", out.display());
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
+        Ok(file)
+    }
+
+    /// Writes a bank file again, byte for byte. A second copy is `Refused` until it is approved.
+    pub async fn export_again(&self, file: BankFile, out: &Path) -> Result<()> {
+        let key = self.treasury.key()?;
+        let kept = find(self.build, file)?;
+        if self.is_undelivered(file) {
+            return self.deliver(&kept, out, &key).map(drop);
+        }
+        self.request(PayoutStep::ExportAgain { new: Tally::default(), repeated: file.orders }).await?;
+        let outcome = self.deliver(&kept, out, &key);
+        self.finish(Scope::Export, &outcome, |_| vec![format!("bank file {} written again", file.number)])
+            .await;
+        outcome.map(drop)
+    }
+}

@@ -1,0 +1,37 @@
+//! The figures of an entry for the cash book. No node sees a bank, so every sum is the requester's word.
+
+use admin::security::details::{Figure, FigureName as Name, StepDetails, StepKind as Kind};
+use payment::cash::{Fact, Settlement, Way};
+
+use super::{Facts, shortened};
+
+pub(super) fn way_figure(way: Way) -> Figure {
+    Name::Way.checked().text(way.code())
+}
+
+impl Facts {
+    pub(super) fn booking(&self, fact: &Fact) -> StepDetails {
+        match fact {
+            Fact::Way { way, .. } => {
+                Kind::Reroute.with([way_figure(*way).replacing(self.way.map(way_figure))])
+            }
+            Fact::Export { .. } | Fact::BankFile(_) => Kind::Export.with([]),
+            Fact::PaidByHand { fen } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
+            Fact::Transferred(settlement) => Kind::BookTransfer.with(self.settlement(settlement)),
+            Fact::TakenBack(settlement) => Kind::TakeDepositBack.with(self.settlement(settlement)),
+        }
+    }
+
+    fn settlement(&self, Settlement { sponsor_id, fen, reference }: &Settlement) -> [Figure; 3] {
+        let mut batches = self.plan.iter().flat_map(|plan| &plan.manifest.batches);
+        let sponsor = match batches.find(|batch| batch.sponsor_id == *sponsor_id) {
+            Some(batch) => format!("{} ({})", batch.sponsor, batch.sponsor_label()),
+            None => sponsor_id.to_string(),
+        };
+        [
+            Name::Sponsor.checked().text(shortened(&sponsor)),
+            Name::Amount.claimed().fen(*fen),
+            Name::Reference.claimed().text(shortened(reference)),
+        ]
+    }
+}

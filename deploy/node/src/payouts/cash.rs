@@ -1,0 +1,200 @@
+//! Adds entries to the cash book of a build, and says what a second treasurer approves with each.
+//!
+//! Invariant: the way changes only while no mandate exists and nothing is booked as paid by hand, and nothing is booked
+//! as paid by hand once a mandate exists.
+//!
+//! Limit: a first release reads the way just before it writes the mandate. If treasurers approve both a release and
+//! an entry that contradicts it, and run them at the same moment, both can succeed.
+
+use access::records;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::deletion::check_kept;
+use admin::security::journal;
+use kvsvr::api::Kv;
+use payment::cash::{
+    self, CashBook, Entry, Fact, PAID_BY_HAND, REFERENCE_CHARS_MAX, Settlement, Way, way_name,
+};
+use payment::payout::mandate::{Mandate, Scope, mandate_key};
+use ticket::control::{EventState, FORMAT};
+use ticket::id::BuildId;
+use world::UnixMs;
+
+use crate::peers::upgraded::CASH;
+
+/// An entry that may be added now.
+pub(crate) struct Booking {
+    pub sentence: String,
+    /// Keys that must stay absent until it is written.
+    absent: Vec<String>,
+}
+
+/// Records the way of an event that is being activated, unless an older node would ignore it.
+pub(crate) async fn begin(kv: &dyn Kv, build: BuildId, way: Way, now: UnixMs) -> Result<()> {
+    if CASH.is_recorded(kv).await? {
+        write(kv, build, &Fact::Way { number: 0, way }, Vec::new(), now).await?;
+    }
+    Ok(())
+}
+
+/// Checks a treasurer's entry. Returns `None` if the book has it already.
+pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Option<Booking>> {
+    check_kept(kv, build).await?;
+    let book = CashBook::read(kv, build).await?;
+    if let Some(known) = book.get(&fact.name()) {
+        if known.fact != *fact {
+            let message =
+                "the cash book has this entry with other figures, from another command: repeat this one";
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
+        return Ok(None);
+    }
+    if !CASH.is_recorded(kv).await? {
+        let message =
+            "not all nodes run a version of hongbao with a cash book; upgrade and start them all first";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    if fact.is_of_export() {
+        check_exporting(kv, build).await?;
+        return Ok(Some(Booking { sentence: describe(fact, None), absent: Vec::new() }));
+    }
+    let event = records::event_of(kv, build).await?;
+    let event = event.context(ErrorKind::NotFound, format!("build {build} has no event"))?.record;
+    if event.state != EventState::Ended && !matches!(fact, Fact::Way { .. }) {
+        let message = format!("event {} has not ended, so its sums may change: finish it first", event.event);
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    let has_mandate = kv.get(mandate_key(build).as_bytes()).await?.is_some();
+    let absent = check(build, fact, &book, has_mandate)?;
+    let sentence = format!("for event {} (build {build}), {}", event.event, describe(fact, book.way()));
+    Ok(Some(Booking { sentence, absent }))
+}
+
+/// Refuses the entries of an export that two treasurers have not approved.
+async fn check_exporting(kv: &dyn Kv, build: BuildId) -> Result<()> {
+    let mandate = records::get::<Mandate>(kv, &mandate_key(build)).await?;
+    let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);
+    if !grants.any(|grant| grant.scope == Scope::Export) {
+        return Err(OpError::new(
+            ErrorKind::Refused,
+            "no export is approved: repeat `hongbao payout export`",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks an entry against the book, and returns the keys whose absence that relies on.
+fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Result<Vec<String>> {
+    let refused = |message: &str| Err(OpError::new(ErrorKind::Refused, message));
+    let rival = match fact {
+        Fact::Transferred(settlement) | Fact::TakenBack(settlement) => {
+            return check_settlement(settlement).map(|()| Vec::new());
+        }
+        Fact::Export { .. } | Fact::BankFile(_) => return Ok(Vec::new()),
+        _ if has_mandate => {
+            return refused(
+                "hongbao has begun to pay this event, so its way of paying stays; after the deadline, \
+                 `hongbao payout export` pays the rest by file",
+            );
+        }
+        Fact::Way { .. } if book.paid_by_hand().is_some() => {
+            return refused("finance has paid the winners of this event by hand, so nothing is left to pay");
+        }
+        Fact::Way { number, .. } if *number != book.next_way_number() => {
+            return Err(OpError::contended(
+                "another command changed the way of paying meanwhile: repeat this one",
+            ));
+        }
+        Fact::Way { .. } => PAID_BY_HAND.to_owned(),
+        Fact::PaidByHand { .. } => way_name(book.next_way_number()),
+    };
+    Ok(vec![mandate_key(build), cash::prefix(build) + &rival])
+}
+
+fn check_settlement(Settlement { fen, reference, .. }: &Settlement) -> Result<()> {
+    let is_plain = !reference.contains(char::is_control);
+    if fen.is_zero() || !is_plain || !(1..=REFERENCE_CHARS_MAX).contains(&reference.chars().count()) {
+        let message = format!(
+            "give an amount above 0, and a reference of 1 to {REFERENCE_CHARS_MAX} characters on one line"
+        );
+        return Err(OpError::new(ErrorKind::Invalid, message));
+    }
+    Ok(())
+}
+
+fn describe(fact: &Fact, before: Option<Way>) -> String {
+    match fact {
+        Fact::Way { way, .. } => {
+            let before = before.map(|before| format!(", and no longer {before}")).unwrap_or_default();
+            format!("pay the winners {way}{before}, on the asker's word that finance has paid none of them")
+        }
+        Fact::Export { .. } => "begin an export".to_owned(),
+        Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),
+        Fact::PaidByHand { fen } => format!("book that finance has paid all winners by hand, {fen} yuan"),
+        Fact::Transferred(Settlement { sponsor_id, fen, reference }) => {
+            format!("book that {fen} yuan were transferred to sponsor {sponsor_id}, reference {reference:?}")
+        }
+        Fact::TakenBack(Settlement { sponsor_id, fen, reference }) => format!(
+            "take back {fen} yuan that sponsor {sponsor_id} never paid in, and so does not get back, reference \
+             {reference:?}"
+        ),
+    }
+}
+
+/// Adds a treasurer's entry. It is safe to repeat.
+pub(crate) async fn book(kv: &dyn Kv, build: BuildId, fact: &Fact, now: UnixMs) -> Result<()> {
+    let Some(Booking { sentence, absent }) = judge(kv, build, fact).await? else { return Ok(()) };
+    if !write(kv, build, fact, absent, now).await? && judge(kv, build, fact).await?.is_some() {
+        return Err(OpError::contended("another command changed the cash book meanwhile: repeat this one"));
+    }
+    journal::note([sentence]);
+    Ok(())
+}
+
+/// Writes an entry, unless its key or one of the `absent` exists.
+async fn write(kv: &dyn Kv, build: BuildId, fact: &Fact, absent: Vec<String>, now: UnixMs) -> Result<bool> {
+    let key = cash::prefix(build) + &fact.name();
+    let unchanged = absent.iter().chain([&key]).map(|key| records::unchanged(key.clone(), None)).collect();
+    let entry = Entry { format: FORMAT, booked_ms: now, fact: fact.clone() };
+    Ok(records::write(kv, unchanged, vec![records::put(key.clone(), &entry)]).await?.succeeded)
+}
+
+#[cfg(test)]
+mod tests {
+    use payment::payout::settings::Backend;
+    use ticket::money::Fen;
+
+    use super::*;
+
+    const BUILD: BuildId = BuildId([1; 16]);
+    const TO_WALLET: Fact = Fact::Way { number: 1, way: Way::Through(Backend::Wallet) };
+    const PAID: Fact = Fact::PaidByHand { fen: Fen::new(600) };
+
+    fn verdict(fact: &Fact, booked: &[Fact], has_mandate: bool) -> Result<(), ErrorKind> {
+        let mut book = CashBook::default();
+        for fact in booked {
+            book.add(Entry { format: FORMAT, booked_ms: UnixMs(0), fact: fact.clone() });
+        }
+        check(BUILD, fact, &book, has_mandate).map(drop).map_err(|error| error.kind)
+    }
+
+    #[test]
+    fn winners_who_were_paid_by_hand_get_no_other_way() {
+        assert_eq!(verdict(&TO_WALLET, &[], false), Ok(()));
+        assert_eq!(verdict(&TO_WALLET, &[PAID], false), Err(ErrorKind::Refused));
+    }
+
+    #[test]
+    fn an_event_that_hongbao_pays_is_neither_rerouted_nor_paid_by_hand() {
+        assert_eq!(verdict(&PAID, &[], false), Ok(()));
+        for fact in [PAID, TO_WALLET] {
+            assert_eq!(verdict(&fact, &[], true), Err(ErrorKind::Refused), "{fact:?}");
+        }
+    }
+
+    #[test]
+    fn a_change_of_the_way_names_the_next_number() {
+        let skipping = Fact::Way { number: 2, way: Way::ByHand };
+        assert_eq!(verdict(&skipping, &[], false), Err(ErrorKind::Conflict));
+        assert_eq!(verdict(&skipping, &[TO_WALLET], false), Ok(()));
+    }
+}

@@ -1,0 +1,334 @@
+//! The cash book of a build: how its winners are paid, what finance has paid itself, and the files for its bank.
+//!
+//! ```text
+//!   hongbao/cash/<build>/way/<number>                        the launch writes number 0
+//!   hongbao/cash/<build>/paid-by-hand
+//!   hongbao/cash/<build>/transferred/<sponsor>/<digest of the reference>
+//!   hongbao/cash/<build>/taken-back/<sponsor>/<digest of the reference>
+//!   hongbao/cash/<build>/export/<time of its orders>         written before those orders
+//!   hongbao/cash/<build>/file/<number>                       written before the bank file leaves the build directory
+//! ```
+//! Invariant: each entry has a key of its own and is written once, so entries are only added.
+//!
+//! Not here: who may add an entry (crate `node`), and the copy in the build directory (crate `admin`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use kvsvr::api::{Kv, KvError};
+use serde::{Deserialize, Serialize};
+use ticket::control::decode;
+use ticket::digest::Digest;
+use ticket::id::BuildId;
+use ticket::money::{Fen, Tally};
+use world::UnixMs;
+
+use crate::payout::settings::Backend;
+use crate::refund::Shares;
+
+pub const REFERENCE_CHARS_MAX: usize = 100;
+/// The name of the one entry about winners who were paid by hand.
+pub const PAID_BY_HAND: &str = "paid-by-hand";
+
+pub fn prefix(build: BuildId) -> String {
+    format!("hongbao/cash/{build}/")
+}
+
+/// The way in which an event's winners get their money.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Way {
+    /// hongbao only credits them, and finance pays from the list of winners.
+    ByHand,
+    #[serde(untagged)]
+    Through(Backend),
+}
+
+impl Way {
+    /// Returns the way of a cluster that has this back end, or none.
+    pub fn of(backend: Option<Backend>) -> Way {
+        backend.map_or(Way::ByHand, Way::Through)
+    }
+
+    /// Returns its name in JSON.
+    pub fn code(self) -> &'static str {
+        match self {
+            Way::ByHand => "by_hand",
+            Way::Through(backend) => backend.name(),
+        }
+    }
+}
+
+/// Writes the words that follow "paid".
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Way::ByHand => write!(f, "by hand"),
+            Way::Through(backend) => write!(f, "through the back end {backend}"),
+        }
+    }
+}
+
+/// A part of what is due to a sponsor that is no longer due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settlement {
+    pub sponsor_id: u32,
+    pub fen: Fen,
+    /// The bank's number of the transfer, or finance's own. A sponsor has each only once.
+    pub reference: String,
+}
+
+/// A file of orders that an export has written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BankFile {
+    /// Counted from 1 in each build.
+    pub number: u32,
+    pub digest: Digest,
+    pub orders: Tally,
+    /// The times of its oldest and its newest order.
+    pub made_ms: [UnixMs; 2],
+    /// All orders from between those times that a file could list when this one was written.
+    pub open: Tally,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fact {
+    /// The way with the highest number is in force.
+    Way {
+        number: u32,
+        way: Way,
+    },
+    /// Finance has paid all credited packets itself.
+    PaidByHand {
+        fen: Fen,
+    },
+    /// Finance has transferred a refund.
+    Transferred(Settlement),
+    /// A deposit was booked, and never arrived.
+    TakenBack(Settlement),
+    /// An export is about to store orders that have this time.
+    Export {
+        made_ms: UnixMs,
+    },
+    BankFile(BankFile),
+}
+
+impl Fact {
+    /// Returns the end of its key.
+    pub fn name(&self) -> String {
+        let of = |kind: &str, settlement: &Settlement| {
+            format!("{kind}/{}/{}", settlement.sponsor_id, Digest::of(settlement.reference.as_bytes()))
+        };
+        match self {
+            Fact::Way { number, .. } => way_name(*number),
+            Fact::PaidByHand { .. } => PAID_BY_HAND.to_owned(),
+            Fact::Transferred(settlement) => of("transferred", settlement),
+            Fact::TakenBack(settlement) => of("taken-back", settlement),
+            Fact::Export { made_ms } => format!("export/{}", made_ms.0),
+            Fact::BankFile(file) => format!("file/{:010}", file.number),
+        }
+    }
+
+    pub fn settlement(&self) -> Option<&Settlement> {
+        match self {
+            Fact::Transferred(settlement) | Fact::TakenBack(settlement) => Some(settlement),
+            _ => None,
+        }
+    }
+
+    /// Returns true for an entry that an export makes under its own approval.
+    pub fn is_of_export(&self) -> bool {
+        matches!(self, Fact::Export { .. } | Fact::BankFile(_))
+    }
+}
+
+/// Returns the name of the entry with this way. Names sort by number.
+pub fn way_name(number: u32) -> String {
+    format!("way/{number:010}")
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub format: u32,
+    pub booked_ms: UnixMs,
+    #[serde(flatten)]
+    pub fact: Fact,
+}
+
+/// The entries of one build, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CashBook(BTreeMap<String, Entry>);
+
+/// One sponsor's money that goes back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Returns {
+    pub transferred_fen: Fen,
+    pub taken_back_fen: Fen,
+    /// What was refunded or has lapsed, without the other two.
+    pub due_fen: Fen,
+}
+
+impl CashBook {
+    pub async fn read(kv: &dyn Kv, build: BuildId) -> Result<CashBook, KvError> {
+        let mut book = CashBook::default();
+        for pair in kv.range(prefix(build).as_bytes()).await?.pairs {
+            let entry = decode(&String::from_utf8_lossy(&pair.key), &pair.value);
+            book.add(entry.map_err(|error| KvError::Unavailable(error.to_string()))?);
+        }
+        Ok(book)
+    }
+
+    /// Adds an entry, unless the book has one of its name.
+    pub fn add(&mut self, entry: Entry) {
+        self.0.entry(entry.fact.name()).or_insert(entry);
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Entry> {
+        self.0.get(name)
+    }
+
+    /// Returns the entries, the oldest first.
+    pub fn entries(&self) -> Vec<&Entry> {
+        let mut entries: Vec<&Entry> = self.0.values().collect();
+        entries.sort_by_key(|entry| entry.booked_ms);
+        entries
+    }
+
+    fn last_way(&self) -> Option<(u32, Way)> {
+        self.0.values().rev().find_map(|entry| match entry.fact {
+            Fact::Way { number, way } => Some((number, way)),
+            _ => None,
+        })
+    }
+
+    /// Returns the way in force; `None` for an event that an earlier version launched.
+    pub fn way(&self) -> Option<Way> {
+        let by_hand = self.paid_by_hand().map(|_| Way::ByHand);
+        by_hand.or(self.last_way().map(|(_, way)| way))
+    }
+
+    /// Returns the number of the next change of the way.
+    pub fn next_way_number(&self) -> u32 {
+        self.last_way().map_or(1, |(number, _)| number.saturating_add(1))
+    }
+
+    pub fn paid_by_hand(&self) -> Option<Fen> {
+        match self.get(PAID_BY_HAND)?.fact {
+            Fact::PaidByHand { fen } => Some(fen),
+            _ => None,
+        }
+    }
+
+    /// Returns the bank files, by number.
+    pub fn bank_files(&self) -> impl Iterator<Item = BankFile> {
+        self.0.values().filter_map(|entry| match entry.fact {
+            Fact::BankFile(file) => Some(file),
+            _ => None,
+        })
+    }
+
+    /// Returns the times of the orders that exports have stored, and that no bank file can have listed. A restore
+    /// may have lost the entry of a file, so only exports after `restored_ms` count.
+    pub fn unwritten_orders(&self, restored_ms: Option<UnixMs>) -> BTreeSet<UnixMs> {
+        // The node that booked a file may have a slower clock than the one that dated its orders.
+        let written_ms = |entry: &Entry| match entry.fact {
+            Fact::BankFile(BankFile { made_ms: [_, newest], .. }) => Some(entry.booked_ms.max(newest)),
+            _ => None,
+        };
+        let since = self.0.values().filter_map(written_ms).max().max(restored_ms);
+        let unwritten = |entry: &Entry| match entry.fact {
+            Fact::Export { made_ms } if since < Some(made_ms) => Some(made_ms),
+            _ => None,
+        };
+        self.0.values().filter_map(unwritten).collect()
+    }
+
+    /// Returns what is left of `returned`, the refunded and lapsed money of one sponsor or, without one, of all.
+    pub fn returns(&self, sponsor_id: Option<u32>, returned: Fen) -> Returns {
+        let mut returns = Returns { due_fen: returned, ..Returns::default() };
+        for Entry { fact, .. } in self.0.values() {
+            let is_own = |settlement: &&Settlement| sponsor_id.is_none_or(|id| id == settlement.sponsor_id);
+            let Some(Settlement { fen, .. }) = fact.settlement().filter(is_own) else { continue };
+            let sum = match fact {
+                Fact::Transferred(_) => &mut returns.transferred_fen,
+                _ => &mut returns.taken_back_fen,
+            };
+            *sum = sum.checked_add(*fen).unwrap_or(Fen::MAX);
+            // A restore can bring back books in which less was refunded.
+            returns.due_fen = returns.due_fen.checked_sub(*fen).unwrap_or_default();
+        }
+        returns
+    }
+}
+
+/// Returns the money that hongbao has booked for a sponsor to get back: the refund and what has lapsed.
+pub fn returned(shares: &Shares) -> Fen {
+    let lapsed = shares.payouts.map(|payouts| payouts.lapsed).unwrap_or_default();
+    shares.refunded.fen.checked_add(lapsed).expect("parts of a budget")
+}
+
+#[cfg(test)]
+mod tests {
+    use ticket::control::{FORMAT, encode};
+
+    use super::*;
+
+    const SAMPLES: [&str; 5] = [
+        r#"{"format":1,"booked_ms":1,"way":{"number":0,"way":"wallet"}}"#,
+        r#"{"format":1,"booked_ms":2,"way":{"number":1,"way":"by_hand"}}"#,
+        r#"{"format":1,"booked_ms":3,"paid_by_hand":{"fen":600}}"#,
+        r#"{"format":1,"booked_ms":4,"transferred":{"sponsor_id":7,"fen":300,"reference":"T-1"}}"#,
+        r#"{"format":1,"booked_ms":5,"taken_back":{"sponsor_id":7,"fen":50,"reference":"T-1"}}"#,
+    ];
+
+    fn book(samples: &[&str]) -> CashBook {
+        let mut book = CashBook::default();
+        samples.iter().for_each(|sample| book.add(decode("an entry", sample.as_bytes()).expect("an entry")));
+        book
+    }
+
+    #[test]
+    fn the_bytes_of_entries_are_frozen() {
+        let written = |entry: &Entry| String::from_utf8(encode(entry).to_vec()).expect("JSON");
+        assert_eq!(book(&SAMPLES).entries().into_iter().map(written).collect::<Vec<_>>(), SAMPLES);
+    }
+
+    #[test]
+    fn the_last_way_counts_until_winners_are_paid_by_hand() {
+        assert_eq!(book(&[]).way(), None);
+        assert_eq!(book(&SAMPLES[..1]).way(), Some(Way::Through(Backend::Wallet)));
+        assert_eq!(book(&SAMPLES[..2]).way(), Some(Way::ByHand));
+        assert_eq!(book(&[SAMPLES[0], SAMPLES[2]]).way(), Some(Way::ByHand));
+    }
+
+    #[test]
+    fn what_is_transferred_or_taken_back_is_no_longer_due_to_its_sponsor() {
+        let due = |sponsor_id| book(&SAMPLES).returns(sponsor_id, Fen::new(1_000)).due_fen.get();
+        assert_eq!([Some(7), Some(8), None].map(due), [650, 1_000, 650]);
+    }
+
+    #[test]
+    fn orders_are_unwritten_until_any_later_file_or_restore() {
+        let export = r#"{"format":1,"booked_ms":11,"export":{"made_ms":10}}"#;
+        let file_at = |booked_ms: u64| {
+            let digest = Digest([7; 32]);
+            let some = r#"{"count":1,"fen":5}"#;
+            let file = format!(
+                r#"{{"number":1,"digest":"{digest}","orders":{some},"made_ms":[8,8],"open":{some}}}"#
+            );
+            format!(r#"{{"format":1,"booked_ms":{booked_ms},"bank_file":{file}}}"#)
+        };
+        assert_eq!(book(&[&file_at(9), export]).unwritten_orders(Some(UnixMs(9))), [UnixMs(10)].into());
+        assert_eq!(book(&[&file_at(12), export]).unwritten_orders(None), [].into());
+        assert_eq!(book(&[export]).unwritten_orders(Some(UnixMs(12))), [].into());
+    }
+
+    #[test]
+    fn a_reference_counts_once() {
+        let mut book = book(&SAMPLES[3..4]);
+        let again = Settlement { sponsor_id: 7, fen: Fen::new(1), reference: "T-1".to_owned() };
+        book.add(Entry { format: FORMAT, booked_ms: UnixMs(9), fact: Fact::Transferred(again) });
+        assert_eq!(book.returns(Some(7), Fen::new(1_000)).transferred_fen.get(), 300);
+    }
+}

@@ -1,0 +1,187 @@
+//! The cash of an event: what sponsors paid in, what finance has paid itself, and an event's own way of paying.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use tests::people::People;
+use tests::{DevCluster, path, program, run};
+
+use super::desk::{AMEND, Desk, FINISH, LAUNCH};
+
+const BY_FILE: &str = "[payout]\nbackend = \"file\"\n\n[[node]]";
+const TRANSFER: &str = "refund transferred --build build --sponsor 1 --yes --reference";
+
+impl Desk {
+    fn that_pays_by_file() -> Desk {
+        let mut cluster = DevCluster::up_without_payouts();
+        cluster.reconfigure("[[node]]", BY_FILE);
+        Desk::at(cluster)
+    }
+
+    /// Gives sponsor 1 two rows of these yuan, in packets of 2 yuan.
+    fn write_rows(&self, yuan: [u64; 2]) {
+        let budget = fs::read_to_string(self.file("gala.csv")).expect("a budget");
+        let mut text = format!("{}\n", budget.lines().next().expect("a header"));
+        for (batch, yuan) in (1..).zip(yuan) {
+            text += &format!("{batch},1,Aurora Soda,ESC-1,logo,{},{yuan}.00,,,fixed,,2016-01-25\n", yuan / 2);
+        }
+        fs::write(self.file("gala.csv"), text).expect("written");
+    }
+
+    fn json(&self, line: &str) -> Value {
+        self.types(&format!("{line} -o json")).expect(0).json()
+    }
+
+    fn sponsor(&self) -> Value {
+        self.json("refund show --build build")["sponsors"][0].take()
+    }
+
+    /// Has beancount check the ledger, and that the event's cash and the sponsor's refunds are these fen.
+    fn check_ledger(&self, cash_fen: u64, due_fen: u64) {
+        self.types("export ledger --build build --out ledger.beancount").expect(0);
+        let file = self.file("ledger.beancount");
+        let ledger = fs::read_to_string(&file).expect("a ledger");
+        let sum = |leaf: &str| -> i64 {
+            let postings = ledger.lines().filter_map(|line| line.strip_prefix("  ")?.strip_suffix(" CNY"));
+            let amounts = postings.filter_map(|line| line.split_once(leaf));
+            amounts.map(|(_, yuan)| yuan.trim().replace('.', "").parse::<i64>().expect("an amount")).sum()
+        };
+        assert_eq!(sum(":Cash"), cash_fen.cast_signed(), "{ledger}");
+        assert_eq!(sum(":Refund"), -due_fen.cast_signed(), "{ledger}");
+        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let mut install = Command::new(here.join("../deploy/setup/venv.sh"));
+        let venv = run(install.arg(here.join("money/sponsor_exports/requirements.txt"))).expect(0).out;
+        run(Command::new(Path::new(venv.trim()).join("bin/bean-check")).arg("--no-cache").arg(file))
+            .expect(0);
+    }
+}
+
+#[test]
+fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
+    let desk = Desk::that_pays_by_file();
+    desk.write_rows([100, 100]);
+    desk.types(LAUNCH).expect(0);
+    desk.write_rows([60, 140]);
+    desk.types(AMEND).expect(0);
+    let manifest: Value =
+        serde_json::from_slice(&fs::read(desk.file("build-2/manifest.json")).unwrap()).unwrap();
+    assert_eq!(manifest["format"], 5);
+    let moves = serde_json::json!([{ "sponsor_id": 1, "from": 1, "to": 2, "amount_fen": 4_000 }]);
+    assert_eq!(manifest["amendments"][0]["changes"]["moves"], moves);
+    let won = desk.win(1);
+    desk.types(&format!("{TRANSFER} T-1")).says(7, &["finish it first"]);
+
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+    assert!(desk.file("closing/statements/sponsor-1.html").exists());
+    assert!(desk.file("closing/PROVISIONAL.txt").exists());
+    for (orders, status) in [("one.xlsx", "paid"), ("one.xlsx", "returned"), ("two.xlsx", "paid")] {
+        if !desk.file(orders).exists() {
+            desk.types(&format!("payout export --build build --out {orders} --yes")).expect(0);
+        }
+        desk.answer(orders, status);
+        desk.types("payout import result.xlsx --build build --correct --yes").expect(0);
+    }
+    desk.types(FINISH).says(0, &["hongbao refund transferred --build build"]);
+    assert!(!desk.file("closing/PROVISIONAL.txt").exists());
+    let due = 20_000 - won;
+    assert_eq!(desk.sponsor()["due_fen"], due);
+    assert_eq!(desk.json("export ledger --build build --out ledger.csv")["totals_fen"]["returned"], won);
+    desk.check_ledger(due, due);
+
+    desk.types(&format!("{TRANSFER} T-1 --yuan 200")).says(7, &["cannot be booked"]);
+    desk.types("refund take-back --build build --sponsor 1 --yuan 50 --reference M-1 --yes").expect(0);
+    assert_eq!(desk.json(&format!("{TRANSFER} T-1"))["entry"]["transferred"]["fen"], due - 5_000);
+    assert_eq!(desk.json(&format!("{TRANSFER} T-1"))["changed"], false);
+    desk.types(&format!("{TRANSFER} T-2")).says(7, &["0.00 yuan are due"]);
+    desk.check_ledger(0, 0);
+    let statement = desk.json("export statement --build build --out statements")["sponsors"][0].take();
+    assert_eq!(statement["due_fen"], 0, "{statement}");
+}
+
+#[test]
+fn an_export_that_fails_loses_no_order_and_a_bank_file_can_be_written_again() {
+    let desk = Desk::that_pays_by_file();
+    desk.types(LAUNCH).expect(0);
+    let won = desk.win(1);
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+    let export = "payout export --build build --yes --out";
+
+    // Once its orders are stored, the first export cannot write the payout log.
+    fs::rename(desk.file("build/payouts"), desk.file("log")).unwrap();
+    fs::write(desk.file("build/payouts"), "").unwrap();
+    desk.types(&format!("{export} one.csv --new")).says(1, &["repeat the command"]);
+    assert_eq!(desk.json("payout status")["builds"][0]["sending_fen"], won);
+    fs::remove_file(desk.file("build/payouts")).unwrap();
+    fs::rename(desk.file("log"), desk.file("build/payouts")).unwrap();
+
+    // The second has numbered its file, and cannot sign it.
+    fs::create_dir(desk.file("one.csv.sig")).unwrap();
+    desk.types(&format!("{export} one.csv --new")).expect(1);
+    desk.types(&format!("{export} two.csv --new")).says(7, &["--again 1"]);
+    assert_eq!(desk.json(&format!("{export} two.csv --again 1"))["listed"]["fen"], won);
+    let file = fs::read_to_string(desk.file("two.csv")).unwrap();
+    assert!(file.contains(r#","new","#), "{file}");
+
+    assert_eq!(desk.json(&format!("{export} none.csv --new"))["listed"]["count"], 0);
+    desk.types(&format!("{export} three.csv --again 1")).expect(0);
+    assert_eq!(fs::read_to_string(desk.file("three.csv")).unwrap(), file);
+    run(Command::new(program())
+        .args(["payout", "verify", "three.csv", "--key", "build/keys/sign.pub"])
+        .current_dir(desk.folder.path()))
+    .expect(0);
+    desk.types("payout hold 1 --build build --reason bot --yes").expect(0);
+    desk.types(&format!("{export} four.csv --again 1")).says(7, &["must not be paid any more"]);
+}
+
+#[test]
+fn a_back_end_that_comes_later_never_pays_winners_whom_finance_was_told_to_pay() {
+    let mut desk = Desk::at(DevCluster::up_without_payouts());
+    desk.types(LAUNCH).expect(0);
+    let won = desk.win(1);
+    desk.types(&format!("{FINISH} --grace 0")).says(0, &["finance pays the winners"]);
+    desk.cluster.reconfigure("[[node]]", BY_FILE);
+
+    desk.types(FINISH).says(0, &["finance pays the winners"]);
+    desk.types("reconcile run --build build --release").says(7, &["are paid by hand"]);
+    assert_eq!(desk.json("payout by-hand --build build --yes")["entry"]["paid_by_hand"]["fen"], won);
+    desk.types("payout reroute --build build --yes").says(7, &["has paid its winners by hand"]);
+    desk.types(FINISH).says(0, &["No winner is left to pay"]);
+    assert_eq!(desk.json("payout resume --yes")["builds"], serde_json::json!([]));
+    desk.check_ledger(600_000 - won, 600_000 - won);
+}
+
+#[test]
+fn two_treasurers_change_the_way_and_an_event_by_file_ends_without_its_back_end() {
+    let mut desk = Desk::at(DevCluster::up_without_payouts());
+    desk.types(LAUNCH).expect(0);
+    let won = desk.win(1);
+    desk.cluster.reconfigure("[[node]]", BY_FILE);
+    desk.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    let mut people = People { cluster: desk.cluster };
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    let folder = path(desk.folder.path());
+    let together = |people: &People, line: &str| {
+        let line = format!("{line} --build {folder}/build --yes");
+        people.approve("bob", &people.types("ada", &line).expect(7));
+        people.types("ada", &line)
+    };
+    together(&people, "payout reroute").says(0, &["through the back end file"]);
+
+    people.cluster.reconfigure("[payout]\nbackend = \"file\"\n", "");
+    let finish = format!("event finish --out {folder}/closing --grace 0 -o json");
+    let waiting = together(&people, &finish).expect(6).json()["waiting"].take();
+    assert_eq!(waiting["cause"], "export");
+    assert_eq!(waiting["unpaid_fen"], won);
+}
+
+#[test]
+fn a_launch_is_refused_if_the_daily_limit_spreads_a_prize_past_the_deadline() {
+    let mut cluster = DevCluster::up();
+    cluster.reconfigure("[payout]\n", "[payout]\nuser_daily_limit_fen = 20\n");
+    let desk = Desk::at(cluster);
+    desk.types(LAUNCH).says(7, &["5.00 yuan over 25 days", "set payout.deadline_days to 24"]);
+    desk.types("event show").expect(3);
+}
