@@ -165,7 +165,7 @@ pub struct CashBook(BTreeMap<String, Entry>);
 pub struct Returns {
     pub transferred_fen: Fen,
     pub taken_back_fen: Fen,
-    /// What was refunded or has lapsed, without the other two.
+    /// Refunded and lapsed money, without the other two.
     pub due_fen: Fen,
 }
 

@@ -19,7 +19,7 @@ use crate::error::{ErrorKind, OpError, Result};
 use crate::money::release::{SETTLED_WITHIN, default_deadline};
 use crate::text::{local_time, rfc3339};
 
-/// What an event asks of its payouts.
+/// The time and the largest packet that an event's payouts have to cover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     /// The first slot's start, unless that has passed.

@@ -31,7 +31,7 @@ struct StoredBook {
     entries: Vec<Entry>,
 }
 
-/// What a treasurer wants to book. [`Treasury::plan_booking`] finds the figures.
+/// An entry that a treasurer asks for. [`Treasury::plan_booking`] finds the figures.
 #[derive(Clone, Debug)]
 pub enum Booking {
     /// The event is to be paid as the cluster pays now.
