@@ -3,15 +3,19 @@
 //! Without `cache-control`, a cache decides by itself, and many keep errors. One caller would then get another's
 //! answer, or be locked out by the error that another's malformed request has caused.
 //!
-//! Not here: a fast path, which writes its own headers, and the 431 by which `h2` rejects an oversized head.
+//! Not here: a fast path, which writes its own headers.
 
-use std::io;
+mod oversized;
+
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use self::oversized::{Outbound, Rejection};
 
 /// The value of `cache-control` that forbids every cache to keep an answer.
 pub const NO_STORE: &str = "no-store";
@@ -45,11 +49,13 @@ pub(super) struct RejectionMarker<T> {
     inner: T,
     /// Bytes of the marked answer that are written. hyper repeats its write until all are.
     written: usize,
+    /// `None` unless the connection speaks HTTP/2.
+    outbound: Option<Outbound>,
 }
 
 impl<T: AsyncWrite + Unpin> RejectionMarker<T> {
-    pub fn new(inner: T) -> RejectionMarker<T> {
-        RejectionMarker { inner, written: 0 }
+    pub fn new(inner: T, is_http2: bool) -> RejectionMarker<T> {
+        RejectionMarker { inner, written: 0, outbound: is_http2.then(Outbound::default) }
     }
 
     pub fn into_inner(self) -> T {
@@ -66,6 +72,29 @@ impl<T: AsyncWrite + Unpin> RejectionMarker<T> {
         self.written = 0;
         Poll::Ready(Ok(()))
     }
+
+    /// Writes frames of HTTP/2. A write ends before a rejection, so that the next one begins with it.
+    fn poll_write_frames(
+        &mut self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+        outbound: Outbound,
+    ) -> Poll<io::Result<usize>> {
+        let written = match outbound.find(slices) {
+            None => ready!(Pin::new(&mut self.inner).poll_write_vectored(cx, slices))?,
+            Some(Rejection { offset: 0, length, marked }) => {
+                ready!(self.poll_write_all(cx, &marked))?;
+                self.outbound = Some(Outbound::after_rejection());
+                return Poll::Ready(Ok(length));
+            }
+            Some(Rejection { offset, .. }) => {
+                let first = slices.iter().find(|slice| !slice.is_empty()).expect("one has the rejection");
+                ready!(Pin::new(&mut self.inner).poll_write(cx, &first[..offset.min(first.len())]))?
+            }
+        };
+        self.outbound = outbound.after(slices, written);
+        Poll::Ready(Ok(written))
+    }
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for RejectionMarker<T> {
@@ -80,6 +109,9 @@ impl<T: AsyncRead + Unpin> AsyncRead for RejectionMarker<T> {
 
 impl<T: AsyncWrite + Unpin> AsyncWrite for RejectionMarker<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if let Some(outbound) = self.outbound {
+            return self.poll_write_frames(cx, &[IoSlice::new(bytes)], outbound);
+        }
         match marked_rejection(bytes) {
             Some(marked) => self.poll_write_all(cx, &marked).map_ok(|()| bytes.len()),
             None => Pin::new(&mut self.inner).poll_write(cx, bytes),
@@ -89,8 +121,11 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for RejectionMarker<T> {
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let Some(outbound) = self.outbound {
+            return self.poll_write_frames(cx, slices, outbound);
+        }
         match slices {
             [only] if marked_rejection(only).is_some() => self.poll_write(cx, only),
             _ => Pin::new(&mut self.inner).poll_write_vectored(cx, slices),

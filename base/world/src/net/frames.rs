@@ -1,4 +1,4 @@
-//! The framing of HTTP/2 (RFC 9113, 4.1), as far as a listener needs it before hyper reads the bytes.
+//! The framing of HTTP/2 (RFC 9113, 4.1), as far as a listener needs it beside hyper.
 //!
 //! ```text
 //!   frame = length (3 bytes) | kind (1) | flags (1) | stream (4) | payload (length)

@@ -144,7 +144,7 @@ async fn drive(
             break;
         }
         // For hyper the connection ends with this request, which is still to be answered then.
-        let io = TokioIo::new(RejectionMarker::new(connection));
+        let io = TokioIo::new(RejectionMarker::new(connection, false));
         let mut serving = http1::Builder::new().half_close(true).serve_connection(io, calls.clone());
         let is_answered = finish(Pin::new(&mut serving), &permit).await;
         connection = serving.into_parts().io.into_inner().into_inner();
@@ -157,7 +157,7 @@ async fn drive(
         is_http2 = gather_preface(&mut connection) => is_http2,
         _ = permit.dismissed() => return,
     };
-    let io = TokioIo::new(AuthorityFilter::new(RejectionMarker::new(connection), is_http2));
+    let io = TokioIo::new(AuthorityFilter::new(RejectionMarker::new(connection, is_http2), is_http2));
     finish(pin!(http.serve_connection(io, calls).into_owned()), &permit).await;
 }
 

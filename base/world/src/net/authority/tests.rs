@@ -206,6 +206,28 @@ async fn bad_requests_end_as_on_an_ordinary_connection() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_cache_may_keep_the_rejection_of_an_oversized_head() {
+    let mut client = Client::connect().await;
+    let good = head(b"localhost", b"");
+    let large = [good.clone(), vec![HeaderField::new(b"large", &[b'n'; 3_000]); 7]].concat();
+    // The later rejections take their status from the dynamic table.
+    for stream in [1, 5, 9] {
+        let block = client.encoder.encode(&large);
+        client.send(&fragments(stream, &block, PAYLOAD_BYTES_MAX)).await;
+        let block = loop {
+            let (header, payload) = client.receive().await.expect("an answer");
+            if header.kind == HEADERS {
+                break payload;
+            }
+        };
+        let fields = client.decoder.decode(&block).expect("HPACK");
+        let fields: Vec<_> = fields.iter().map(|field| [&field.name[..], &field.value[..]]).collect();
+        assert_eq!(fields, [[&b":status"[..], b"431"], [b"cache-control", b"no-store"]]);
+        assert_eq!(client.call(stream + 2, &good).await, "localhost 0");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_block_that_is_held_back_has_the_deadline_of_a_head() {
     let mut client = Client::connect().await;
     assert_eq!(client.exchange(1, &frame(HEADERS, 0, 1, EMPTY_AUTHORITY)).await, "closed");
