@@ -137,3 +137,14 @@ fn a_directory_is_published_whole_or_not_at_all() {
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
     assert_eq!(RealDisk.read(&path.join("file")).expect("read"), b"whole");
 }
+
+#[test]
+fn a_second_run_leaves_the_directory_that_another_is_filling_alone() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let path = dir.path().join("made");
+    let first = PartialDir::create(&path).expect("begin");
+    fs::write(first.path().join("file"), b"whole").expect("write");
+    assert_eq!(PartialDir::create(&path).expect_err("it is taken").kind(), io::ErrorKind::ResourceBusy);
+    first.publish().expect("publish");
+    assert_eq!(RealDisk.read(&path.join("file")).expect("read"), b"whole");
+}
