@@ -245,3 +245,19 @@ fn the_office_presents_the_companys_certificate_and_forbids_frames() {
     assert!(page.contains("<title>hongbao office</title>"), "{page}");
     assert!(page.contains("frame-ancestors 'none'"), "{page}");
 }
+
+#[test]
+fn an_invitation_leaves_no_token_in_the_history_and_its_own_link_is_spent() {
+    let cluster = DevCluster::up();
+    let link = link(cluster.run("person invite cy --role viewer"));
+    let mut office = Office::open(&link);
+    let token = office.take_token();
+    office.enter();
+    let history = office.browser.into_history();
+    assert!(history.contains(url(&cluster)), "the history is recorded");
+    assert!(!history.contains(&token), "the token is in the browser's history");
+
+    let (_, code) = link.split_once("#invite=").expect("a code");
+    let stolen = json!({ "code": code, "token": "7".repeat(64) }).to_string();
+    assert_eq!(status(&cluster, "", "POST /v1/invitations/accept", &stolen), 409);
+}
