@@ -9,6 +9,7 @@ mod demo;
 mod desk;
 mod large_budget;
 mod lifecycle;
+mod next_event;
 mod overlapping;
 mod plan;
 mod run_page;

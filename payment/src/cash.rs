@@ -5,6 +5,9 @@
 //!   hongbao/cash/<build>/paid-by-hand
 //!   hongbao/cash/<build>/transferred/<sponsor>/<digest of the reference>
 //!   hongbao/cash/<build>/taken-back/<sponsor>/<digest of the reference>
+//!   hongbao/cash/<build>/unnumbered-file/<time>
+//!   hongbao/cash/<build>/refund                              the date of the refund
+//!   hongbao/cash/<build>/lapse/<time>                        written before that money lapses
 //!   hongbao/cash/<build>/export/<time of its orders>         written before those orders
 //!   hongbao/cash/<build>/file/<number>                       written before the bank file leaves the build directory
 //! ```
@@ -19,10 +22,12 @@ use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
 use ticket::control::decode;
 use ticket::digest::Digest;
-use ticket::id::BuildId;
+use ticket::id::{BatchId, BuildId};
 use ticket::money::{Fen, Tally};
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
+use crate::payout::mandate::Scope;
 use crate::payout::settings::Backend;
 use crate::refund::Shares;
 
@@ -112,6 +117,17 @@ pub enum Fact {
         made_ms: UnixMs,
     },
     BankFile(BankFile),
+    /// An earlier version has written a bank file, which may list the orders of a failed export. Only a node writes this.
+    UnnumberedFile {
+        at_ms: UnixMs,
+    },
+    /// The books have refunded what nobody opened. Only a node writes this.
+    Refund {},
+    /// Money is about to lapse, in addition to what has lapsed `before` in each batch.
+    Lapse {
+        at_ms: UnixMs,
+        before: Vec<(BatchId, Fen)>,
+    },
 }
 
 impl Fact {
@@ -127,6 +143,9 @@ impl Fact {
             Fact::TakenBack(settlement) => of("taken-back", settlement),
             Fact::Export { made_ms } => format!("export/{}", made_ms.0),
             Fact::BankFile(file) => format!("file/{:010}", file.number),
+            Fact::UnnumberedFile { at_ms } => format!("unnumbered-file/{}", at_ms.0),
+            Fact::Refund {} => "refund".to_owned(),
+            Fact::Lapse { at_ms, .. } => format!("lapse/{}", at_ms.0),
         }
     }
 
@@ -137,9 +156,13 @@ impl Fact {
         }
     }
 
-    /// Returns true for an entry that an export makes under its own approval.
-    pub fn is_of_export(&self) -> bool {
-        matches!(self, Fact::Export { .. } | Fact::BankFile(_))
+    /// Returns the grant under which a step makes this entry, without an approval of its own.
+    pub fn scope(&self) -> Option<Scope> {
+        match self {
+            Fact::Export { .. } | Fact::BankFile(_) => Some(Scope::Export),
+            Fact::Lapse { .. } => Some(Scope::Lapse),
+            _ => None,
+        }
     }
 }
 
@@ -220,6 +243,23 @@ impl CashBook {
         }
     }
 
+    /// Returns the time at which an entry was booked.
+    pub fn booked_ms(&self, fact: &Fact) -> Option<UnixMs> {
+        self.get(&fact.name()).map(|entry| entry.booked_ms)
+    }
+
+    /// Returns the time of each lapse, by the money of a batch that had lapsed before it. Of several, the last counts.
+    pub fn lapses(&self, batch: BatchId) -> BTreeMap<Fen, UnixMs> {
+        let lapse = |entry: &Entry| match &entry.fact {
+            Fact::Lapse { at_ms, before } => {
+                let own = before.iter().find(|(id, _)| *id == batch);
+                Some((own.map_or(Fen::ZERO, |(_, fen)| *fen), *at_ms))
+            }
+            _ => None,
+        };
+        self.entries().into_iter().filter_map(lapse).collect()
+    }
+
     /// Returns the bank files, by number.
     pub fn bank_files(&self) -> impl Iterator<Item = BankFile> {
         self.0.values().filter_map(|entry| match entry.fact {
@@ -231,9 +271,13 @@ impl CashBook {
     /// Returns the times of the orders that exports have stored, and that no bank file can have listed. A restore
     /// may have lost the entry of a file, so only exports after `restored_ms` count.
     pub fn unwritten_orders(&self, restored_ms: Option<UnixMs>) -> BTreeSet<UnixMs> {
+        if armed(Mutant::FailedExportCounts) {
+            return BTreeSet::new();
+        }
         // The node that booked a file may have a slower clock than the one that dated its orders.
         let written_ms = |entry: &Entry| match entry.fact {
             Fact::BankFile(BankFile { made_ms: [_, newest], .. }) => Some(entry.booked_ms.max(newest)),
+            Fact::UnnumberedFile { at_ms } => Some(at_ms),
             _ => None,
         };
         let since = self.0.values().filter_map(written_ms).max().max(restored_ms);
@@ -255,6 +299,9 @@ impl CashBook {
                 _ => &mut returns.taken_back_fen,
             };
             *sum = sum.checked_add(*fen).unwrap_or(Fen::MAX);
+            if armed(Mutant::TransferForgotten) {
+                continue;
+            }
             // A restore can bring back books in which less was refunded.
             returns.due_fen = returns.due_fen.checked_sub(*fen).unwrap_or_default();
         }
@@ -274,12 +321,14 @@ mod tests {
 
     use super::*;
 
-    const SAMPLES: [&str; 5] = [
+    const SAMPLES: [&str; 7] = [
         r#"{"format":1,"booked_ms":1,"way":{"number":0,"way":"wallet"}}"#,
         r#"{"format":1,"booked_ms":2,"way":{"number":1,"way":"by_hand"}}"#,
         r#"{"format":1,"booked_ms":3,"paid_by_hand":{"fen":600}}"#,
         r#"{"format":1,"booked_ms":4,"transferred":{"sponsor_id":7,"fen":300,"reference":"T-1"}}"#,
         r#"{"format":1,"booked_ms":5,"taken_back":{"sponsor_id":7,"fen":50,"reference":"T-1"}}"#,
+        r#"{"format":1,"booked_ms":6,"refund":{}}"#,
+        r#"{"format":1,"booked_ms":7,"lapse":{"at_ms":7,"before":[[1,20]]}}"#,
     ];
 
     fn book(samples: &[&str]) -> CashBook {
@@ -321,6 +370,8 @@ mod tests {
         };
         assert_eq!(book(&[&file_at(9), export]).unwritten_orders(Some(UnixMs(9))), [UnixMs(10)].into());
         assert_eq!(book(&[&file_at(12), export]).unwritten_orders(None), [].into());
+        let of_0_3_0 = r#"{"format":1,"booked_ms":12,"unnumbered_file":{"at_ms":12}}"#;
+        assert_eq!(book(&[of_0_3_0, export]).unwritten_orders(None), [].into());
         assert_eq!(book(&[export]).unwritten_orders(Some(UnixMs(12))), [].into());
     }
 

@@ -9,6 +9,7 @@ use world::NodeId;
 use crate::schedule::{Expect, Order};
 
 pub mod access;
+pub mod cash;
 pub mod conditions;
 pub mod kv;
 pub mod leases;

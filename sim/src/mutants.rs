@@ -191,8 +191,24 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
         M::InstantUndelayed => Preset::week(&[FollowDelayed, FollowDelayed]),
         M::RefuseWaiting => Preset::week(&[HoldOrders, Win, Release]),
         M::ReturnStaysPaid => Preset::week(&[ByFile, Win, Release, Export, Import, Return, Import]),
-        other => unreachable!("mutant {other} has no preset"),
+        later => preset_of_cash(later),
     }
+}
+
+/// Returns the preset of a mistake that shows when an operator follows advice.
+fn preset_of_cash(mutant: Mutant) -> Preset {
+    use Mutant as M;
+    use Step::*;
+    Preset::week(match mutant {
+        M::DepositPerRow => &[Advised, WinHalf, MoveRows],
+        M::WayFromSettings => &[Advised, ByHand, WinHalf, Late, Advice, SwitchBackEnd],
+        M::LapseAdvisedFirst => &[Advised, WinHalf, Release, Win, Late],
+        M::ReturnOverwrites => &[Advised, WinHalf, Release, Month, Return, Import],
+        M::TransferForgotten => &[Advised, WinHalf],
+        M::FailedExportCounts => &[Advised, ByFile, WinHalf, FillDisk],
+        M::HoldEndsWithEvent => &[HoldLasting, NextEvent, Win, Release],
+        other => unreachable!("mutant {other} has no preset"),
+    })
 }
 
 /// Returns the week that shows a mutant; no steps if another scenario does.

@@ -26,6 +26,7 @@ pub mod i15_rest;
 pub mod i15_winners;
 pub mod i16_told;
 pub mod i17_payees;
+pub mod i18_cash;
 pub mod i1_amended;
 pub mod i7_nothing_lost;
 pub mod i8_leases;

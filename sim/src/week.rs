@@ -1,7 +1,7 @@
 //! An operator's week: events, amendments, payouts, restores and banks, in an order that the seed draws.
 //!
 //! ```text
-//!   steps -> operator (two treasurers, the users' apps) -> nodes -> outside (wallets, a bank) -> I16, I17
+//!   steps -> operator (two treasurers, the users' apps) -> nodes -> outside (wallets, a bank) -> I16 to I18
 //! ```
 //! A week is cheap because it has few users, and skips the hours between its steps.
 //!
@@ -33,7 +33,7 @@ use crate::env::storage::{SimStorage, SyncTimes};
 use crate::host::node::Site;
 use crate::host::{BANK, OPERATOR};
 use crate::knobs::{Knobs, Purpose, Scenario, stream};
-use crate::oracle::{Findings, Verdict, holds, i16_told, i17_payees};
+use crate::oracle::{Findings, Verdict, holds, i16_told, i17_payees, i18_cash};
 use crate::run_state::RunState;
 use crate::stage;
 
@@ -146,6 +146,7 @@ impl Week {
         let mut verdicts = vec![i16_told::check(history), i17_payees::check(history)];
         verdicts.extend(i17_payees::check_user_limit(history));
         verdicts.extend(holds::check(history));
+        verdicts.extend(i18_cash::check(history).filter(|_| self.shared.diary.lock().ending == Some(Ok(()))));
         verdicts.push(commands.verdict(|_| "every event was paid and refunded".to_owned()));
         verdicts
     }

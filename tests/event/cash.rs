@@ -1,12 +1,16 @@
 //! The cash of an event: what sponsors paid in, what finance has paid itself, and an event's own way of paying.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use admin::text::local_time;
 use serde_json::Value;
 use tests::people::People;
 use tests::{DevCluster, path, program, run};
+use world::Clock;
+use world::clock::SystemClock;
 
 use super::desk::{AMEND, Desk, FINISH, LAUNCH};
 
@@ -30,10 +34,6 @@ impl Desk {
         fs::write(self.file("gala.csv"), text).expect("written");
     }
 
-    fn json(&self, line: &str) -> Value {
-        self.types(&format!("{line} -o json")).expect(0).json()
-    }
-
     fn sponsor(&self) -> Value {
         self.json("refund show --build build")["sponsors"][0].take()
     }
@@ -50,12 +50,68 @@ impl Desk {
         };
         assert_eq!(sum(":Cash"), cash_fen.cast_signed(), "{ledger}");
         assert_eq!(sum(":Refund"), -due_fen.cast_signed(), "{ledger}");
-        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let mut install = Command::new(here.join("../deploy/setup/venv.sh"));
-        let venv = run(install.arg(here.join("money/sponsor_exports/requirements.txt"))).expect(0).out;
-        run(Command::new(Path::new(venv.trim()).join("bin/bean-check")).arg("--no-cache").arg(file))
-            .expect(0);
+        run(beancount("bean-check").arg("--no-cache").arg(file)).expect(0);
     }
+
+    /// Pays the released money by file. The first payment comes back, and is made again.
+    fn pay_twice_by_file(&self, build: &str) {
+        for (orders, status) in [("one.xlsx", "paid"), ("one.xlsx", "returned"), ("two.xlsx", "paid")] {
+            if !self.file(orders).exists() {
+                self.types(&format!("payout export --build {build} --out {orders} --yes")).expect(0);
+            }
+            self.answer(orders, status);
+            self.types(&format!("payout import result.xlsx --build {build} --correct --yes")).expect(0);
+        }
+    }
+}
+
+/// Returns a program of the environment in which beancount is installed.
+fn beancount(program: &str) -> Command {
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut install = Command::new(here.join("../deploy/setup/venv.sh"));
+    let venv = run(install.arg(here.join("money/sponsor_exports/requirements.txt"))).expect(0).out;
+    Command::new(Path::new(venv.trim()).join("bin").join(program))
+}
+
+#[test]
+fn beancount_finds_each_sponsors_account_of_a_week_at_what_the_statements_say() {
+    let mut desk = Desk::at(DevCluster::up_without_payouts());
+    desk.write_rows([100, 100]);
+    desk.add_sponsor(3);
+    desk.types(LAUNCH).expect(0);
+    desk.win(1);
+    desk.types(&format!("{FINISH} --grace 0")).expect(0);
+    desk.types("payout by-hand --build build --yes").expect(0);
+    desk.types(&format!("{TRANSFER} T-1 --yuan 30")).expect(0);
+
+    desk.cluster.reconfigure("[[node]]", BY_FILE);
+    desk.rename_event("next");
+    desk.types(&LAUNCH.replace("--build build", "--build next")).expect(0);
+    desk.write_rows([60, 160]);
+    desk.add_sponsor(3);
+    desk.types("event amend --budget gala.csv --build next --yes").expect(0);
+    desk.win(2);
+    let finish = "event finish --build next --out next-closing --grace 0 --yes";
+    desk.types(finish).expect(6);
+    desk.pay_twice_by_file("next");
+    desk.types(finish).expect(0);
+
+    let mut week = String::new();
+    let mut due_fen: BTreeMap<String, u64> = BTreeMap::new();
+    for build in ["build", "next"] {
+        desk.types(&format!("export ledger --build {build} --out event.beancount")).expect(0);
+        week += &fs::read_to_string(desk.file("event.beancount")).unwrap();
+        let statements = desk.json(&format!("export statement --build {build} --out {build}-statements"));
+        for statement in statements["sponsors"].as_array().expect("a list") {
+            let sponsor = statement["sponsor"].as_str().expect("a name").to_owned();
+            *due_fen.entry(sponsor).or_default() += statement["due_fen"].as_u64().expect("fen");
+        }
+    }
+    fs::write(desk.file("week.beancount"), week).unwrap();
+    let owed =
+        run(beancount("python").args(["-c", include_str!("owed.py")]).arg(desk.file("week.beancount")));
+    assert_eq!(owed.expect(0).json(), serde_json::json!(due_fen));
+    assert_eq!(due_fen.len(), 2);
 }
 
 #[test]
@@ -76,13 +132,7 @@ fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
     desk.types(&format!("{FINISH} --grace 0")).expect(6);
     assert!(desk.file("closing/statements/sponsor-1.html").exists());
     assert!(desk.file("closing/PROVISIONAL.txt").exists());
-    for (orders, status) in [("one.xlsx", "paid"), ("one.xlsx", "returned"), ("two.xlsx", "paid")] {
-        if !desk.file(orders).exists() {
-            desk.types(&format!("payout export --build build --out {orders} --yes")).expect(0);
-        }
-        desk.answer(orders, status);
-        desk.types("payout import result.xlsx --build build --correct --yes").expect(0);
-    }
+    desk.pay_twice_by_file("build");
     desk.types(FINISH).says(0, &["hongbao refund transferred --build build"]);
     assert!(!desk.file("closing/PROVISIONAL.txt").exists());
     let due = 20_000 - won;
@@ -98,6 +148,13 @@ fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
     desk.check_ledger(0, 0);
     let statement = desk.json("export statement --build build --out statements")["sponsors"][0].take();
     assert_eq!(statement["due_fen"], 0, "{statement}");
+    // Both runs of `event finish` have issued one.
+    assert_eq!(statement["number"], 3);
+    let changes = statement["replaces"]["changes"].as_array().expect("a list");
+    let changed: Vec<&Value> = changes.iter().map(|change| &change["item"]).collect();
+    assert_eq!(changed, ["transferred to you", "deposit that never arrived", "due to you"]);
+    assert_eq!(desk.json("export statement --build build --out again")["sponsors"][0]["number"], 3);
+    assert!(fs::read_to_string(desk.file("again/sponsor-1.html")).unwrap().contains("Replaces number"));
 }
 
 #[test]
@@ -115,10 +172,12 @@ fn an_export_that_fails_loses_no_order_and_a_bank_file_can_be_written_again() {
     assert_eq!(desk.json("payout status")["builds"][0]["sending_fen"], won);
     fs::remove_file(desk.file("build/payouts")).unwrap();
     fs::rename(desk.file("log"), desk.file("build/payouts")).unwrap();
+    assert_eq!(desk.json("event show")["next"]["command"], "payout export");
 
     // The second has numbered its file, and cannot sign it.
     fs::create_dir(desk.file("one.csv.sig")).unwrap();
     desk.types(&format!("{export} one.csv --new")).expect(1);
+    assert_eq!(desk.json("event show")["next"]["command"], "payout export");
     desk.types(&format!("{export} two.csv --new")).says(7, &["--again 1"]);
     assert_eq!(desk.json(&format!("{export} two.csv --again 1"))["listed"]["fen"], won);
     let file = fs::read_to_string(desk.file("two.csv")).unwrap();
@@ -150,6 +209,10 @@ fn a_back_end_that_comes_later_never_pays_winners_whom_finance_was_told_to_pay()
     desk.types(FINISH).says(0, &["No winner is left to pay"]);
     assert_eq!(desk.json("payout resume --yes")["builds"], serde_json::json!([]));
     desk.check_ledger(600_000 - won, 600_000 - won);
+    let today = local_time(SystemClock::default().now(), "Asia/Shanghai");
+    let tax = desk
+        .json(&format!("export tax --build build --out tax.csv --tax-percent 50 --month {}", &today[..7]));
+    assert_eq!(tax["tax_fen"], won);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use serde_json::Value;
 use tests::event::ORDER;
 use tests::{DevCluster, Ran, eventually, path, program, run};
 
@@ -49,6 +50,10 @@ impl Desk {
         run(&mut self.command(line))
     }
 
+    pub fn json(&self, line: &str) -> Value {
+        self.types(&format!("{line} -o json")).expect(0).json()
+    }
+
     /// Runs the command that `event show` names.
     pub fn paste_next(&self) -> Ran {
         let shown = self.types("event show -o json").expect(0).json();
@@ -62,6 +67,13 @@ impl Desk {
         let order = format!("{id},{id},Sponsor {id},ESC-{id},logo,10,20.00,,,fixed,,2016-01-25\n");
         let budget = fs::read_to_string(self.file("gala.csv")).expect("a budget");
         fs::write(self.file("gala.csv"), budget + &order).expect("written");
+    }
+
+    /// Gives the script the id of another event.
+    pub fn rename_event(&self, id: &str) {
+        let script = fs::read_to_string(self.file("gala.toml")).expect("a script");
+        fs::write(self.file("gala.toml"), script.replacen("\"gala\"", &format!("{id:?}"), 1))
+            .expect("written");
     }
 
     pub fn win(&self, user: u64) -> u64 {

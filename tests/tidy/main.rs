@@ -90,7 +90,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "sim",
         folder: "sim",
-        allowed: "world ticket replica kvsvr queue access-client access payment plan providers admin node \
+        allowed: "world ticket replica kvsvr queue access-client access payment plan providers finance admin node \
                   judge shell",
     },
     Crate { name: "tests", folder: "tests", allowed: "world queue admin" },

@@ -180,6 +180,20 @@ mutants! {
     HoldsNotReplayed = "holds-not-replayed",
     /// A follower with a delay releases at once the packets that are already credited.
     InstantUndelayed = "instant-undelayed",
+    /// An amendment books every rise of a row as a deposit, also if the sponsor's other rows have fallen.
+    DepositPerRow = "deposit-per-row",
+    /// Today's `cluster.toml` decides who pays an event's winners.
+    WayFromSettings = "way-from-settings",
+    /// After the deadline, the advice is to let all owed money lapse.
+    LapseAdvisedFirst = "lapse-advised-first",
+    /// A return overwrites its payment.
+    ReturnOverwrites = "return-overwrites",
+    /// A refund stays due after finance has transferred it.
+    TransferForgotten = "transfer-forgotten",
+    /// The orders of a failed export count as being at the bank.
+    FailedExportCounts = "failed-export-counts",
+    /// A lasting hold ends with its event.
+    HoldEndsWithEvent = "hold-ends-with-event",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

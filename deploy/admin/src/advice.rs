@@ -57,6 +57,7 @@ commands! {
     EventDelete = "event delete",
     EventFinish = "event finish",
     MoneyCatchUp = "money catch-up",
+    PayoutClose = "payout close",
     PayoutExport = "payout export",
     PayoutExtend = "payout extend",
     PayoutImport = "payout import",

@@ -53,6 +53,14 @@ pub fn quoted(path: &Path) -> String {
     shell_word(&path.to_string_lossy())
 }
 
+/// Returns the start of an instant's month in a time zone; `None` if no calendar has it.
+pub fn month_began(at: UnixMs, timezone: &str) -> Option<UnixMs> {
+    let time =
+        Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?.to_zoned(self::timezone(timezone));
+    let began = time.first_of_month().ok()?.start_of_day().ok()?;
+    u64::try_from(began.timestamp().as_millisecond()).ok().map(UnixMs)
+}
+
 /// Formats an instant for people, in the time zone with this IANA name, or else in UTC.
 pub fn local_time(at: UnixMs, timezone: &str) -> String {
     shown(at, |at| at.to_zoned(self::timezone(timezone)).strftime("%Y-%m-%d %H:%M:%S %:z").to_string())

@@ -118,7 +118,9 @@ function slotTable(event, audience) {
   const issued = active?.event?.build === event.build ? active.slots : [];
   const rows = event.slots.map(({ slot, id, start_ms, end_ms }) => {
     const opened = entry(audience?.opened?.slots, slot);
-    const given = issued.find((figures) => figures.slot === slot)?.given;
+    const reported = issued.find((figures) => figures.slot === slot)?.given;
+    // A killed node never reports its last packets, but each one that was opened was won.
+    const given = reported === undefined ? undefined : Math.max(reported, opened?.count ?? 0);
     const planned = audience?.planned[slot];
     const isRunning = event.state === 'open' && start_ms <= event.now_ms && event.now_ms < end_ms;
     const name = [`${id} `, isRunning && badge('good', say('stage.open')), planned !== undefined && progress(given ?? opened?.count ?? 0, planned)];

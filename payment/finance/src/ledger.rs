@@ -7,6 +7,7 @@
 //! holds one page, and the sums of each batch and day.
 
 mod beancount;
+mod lapses;
 mod postings;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use ticket::money::Fen;
 use world::UnixMs;
 
 use self::beancount::Names;
+use self::lapses::Lapses;
 pub use self::postings::Kind;
 use self::postings::{Account, Balances, PaidPart, Transaction, paid_parts, post};
 use crate::error::{Result, damaged};
@@ -203,7 +205,9 @@ impl<'a> Journal<'a> {
         let manifest = &source.manifest;
         let names = Names::of(manifest);
         let sink = match kind {
-            LedgerKind::Table(kind) => Sink::Table(headers::create(out, kind, LAYOUT, source.language)?),
+            LedgerKind::Table(kind) => {
+                Sink::Table(headers::create(out, kind, LAYOUT, source.language_of(kind))?)
+            }
             LedgerKind::Beancount => {
                 let mut file = TextFile::create(out)?;
                 file.add(&names.openings(manifest, &source.name))?;
@@ -282,7 +286,9 @@ impl<'a> Journal<'a> {
         Ok(self.last_date)
     }
 
-    fn add_refunds(&mut self, accounts: &Ledger, date: Date) -> Result<()> {
+    /// Adds the refunds. Those of an event that an earlier version launched have no date of their own.
+    fn add_refunds(&mut self, accounts: &Ledger, last_open: Date) -> Result<()> {
+        let date = self.source.cash.booked_ms(&Fact::Refund {}).map_or(Ok(last_open), |at| self.date(at))?;
         for (account, fen) in accounts.iter().filter(|(account, _)| account.kind == AccountKind::Refunded) {
             let negative = |_| damaged(format!("the refund of batch {} is negative", account.batch));
             let amount = Fen::new(u64::try_from(fen).map_err(negative)?);
@@ -293,7 +299,8 @@ impl<'a> Journal<'a> {
 
     async fn add_payouts(&mut self) -> Result<()> {
         let Some(mandate) = self.source.mandate().await? else { return Ok(()) };
-        let deadline = self.date(mandate.terms().deadline_ms)?;
+        let cash = &self.source.cash;
+        let mut by_batch: BTreeMap<BatchId, Lapses> = BTreeMap::new();
         let mut purses = Purses::new(&*self.source.kv, self.source.manifest.build);
         while let Some(page) = purses.next_page().await? {
             for purse in page {
@@ -302,12 +309,18 @@ impl<'a> Journal<'a> {
                     self.add_paid_part(part, &user)?;
                 }
                 for (credit, share) in purse.shares() {
-                    let sum = Transaction::sum(deadline, Kind::Lapsed, credit.packet.batch, share.lapsed);
-                    self.add(Transaction {
-                        reference: credit.packet.to_string(),
-                        user: user.clone(),
-                        ..sum
-                    })?;
+                    let batch = credit.packet.batch;
+                    let lapses = by_batch
+                        .entry(batch)
+                        .or_insert_with(|| Lapses::new(cash.lapses(batch), mandate.terms().deadline_ms));
+                    for (at, fen) in lapses.take(share.lapsed) {
+                        let sum = Transaction::sum(self.date(at)?, Kind::Lapsed, batch, fen);
+                        self.add(Transaction {
+                            reference: credit.packet.to_string(),
+                            user: user.clone(),
+                            ..sum
+                        })?;
+                    }
                 }
             }
         }
@@ -330,7 +343,12 @@ impl<'a> Journal<'a> {
     fn add_cash_book(&mut self) -> Result<()> {
         for entry in self.source.cash.entries() {
             let (kind, amount) = match &entry.fact {
-                Fact::Way { .. } | Fact::Export { .. } | Fact::BankFile(_) => continue,
+                Fact::Way { .. }
+                | Fact::Export { .. }
+                | Fact::BankFile(_)
+                | Fact::UnnumberedFile { .. }
+                | Fact::Refund {}
+                | Fact::Lapse { .. } => continue,
                 Fact::PaidByHand { fen } => (Kind::Paid, *fen),
                 Fact::Transferred(settlement) => (Kind::Transferred, settlement.fen),
                 Fact::TakenBack(settlement) => (Kind::TakenBack, settlement.fen),

@@ -9,6 +9,7 @@ use payment::cash::CashBook;
 use payment::payout::mandate::{self, Mandate, MandateError};
 use payment::winners::Winners;
 use queue::api::Queue;
+use sheet::table::FileKind;
 use ticket::manifest::Manifest;
 use world::UnixMs;
 use world::text::Language;
@@ -19,8 +20,10 @@ pub struct Source {
     pub manifest: Manifest,
     /// The event's name for people.
     pub name: String,
-    /// The language of headers.
+    /// The language of workbooks and statements.
     pub language: Language,
+    /// The language of a CSV file's headers.
+    pub csv_language: Language,
     /// The zone that the manifest names.
     pub timezone: TimeZone,
     pub kv: Arc<dyn Kv>,
@@ -35,6 +38,11 @@ pub struct Source {
 }
 
 impl Source {
+    /// Returns the language of the headers in this kind of file.
+    pub(crate) fn language_of(&self, kind: FileKind) -> Language {
+        if kind == FileKind::Csv { self.csv_language } else { self.language }
+    }
+
     /// Returns an instant in the event's time zone; `None` if no calendar has it.
     pub(crate) fn local(&self, at: UnixMs) -> Option<Zoned> {
         let time = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;

@@ -6,6 +6,7 @@
 mod changes;
 pub mod deposits;
 mod document;
+pub mod register;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use world::disk::{Disk, RealDisk};
 
 use self::changes::{OwnChange, UsersLoss, operators_cuts};
 use self::document::{Line, write_page, write_workbook};
+use self::register::{Difference, Figures, Numbering, Register};
 use crate::amended_terms;
 use crate::error::{FinanceError, Result, damaged};
 use crate::source::Source;
@@ -59,23 +61,37 @@ pub struct Statement {
     pub doubtful_fen: Fen,
     /// True if all of the sponsor's money is paid or goes back, so that no figure will change.
     pub is_final: bool,
+    #[serde(flatten)]
+    pub numbering: Numbering,
     pub files: [PathBuf; 2],
 }
 
-/// Writes the statements of all sponsors, or of `only` one, into the folder `out`.
-pub async fn export(
+/// Reads the statements of all sponsors, or of `only` one, and numbers them in the register. Their files are to lie in
+/// the folder `out`.
+pub async fn issue(
     source: &Source,
     views: &ViewCounts,
+    register: &mut Register,
     out: &Path,
     only: Option<&str>,
 ) -> Result<Vec<Statement>> {
     let manifest = &source.manifest;
     let only = only.map(|label| find_sponsor(manifest, label)).transpose()?;
     let event = payment::events::event_of(&*source.kv, manifest.build).await?;
-    let statements = read(source, event.as_ref(), views, out, only).await?;
+    let mut statements = read(source, event.as_ref(), views, out, only).await?;
+    for statement in &mut statements {
+        statement.numbering =
+            register.issue(statement.money.sponsor_id, statement.summed_up(source), source.now);
+    }
+    Ok(statements)
+}
+
+/// Writes the files of statements that were issued for the folder `out`.
+pub async fn write(source: &Source, statements: &[Statement], out: &Path) -> Result<()> {
+    let event = payment::events::event_of(&*source.kv, source.manifest.build).await?;
     RealDisk.create_dir_all(out).map_err(|source| FinanceError::Folder { path: out.to_owned(), source })?;
     let period = period(source, event.as_ref());
-    for statement in &statements {
+    for statement in statements {
         let head = statement.head(source, &period);
         let mut figures = statement.figures(source);
         figures.extend(statement.amendments.iter().flat_map(|change| change_lines(change, source)));
@@ -86,7 +102,7 @@ pub async fn export(
         write_workbook(workbook, head.iter().chain(&figures), source.language)?;
         write_page(page, &statement.money.sponsor, &head, &figures)?;
     }
-    Ok(statements)
+    Ok(())
 }
 
 /// Returns the accounts from which each sponsor has paid, and to which its refund goes, by the sponsor's id.
@@ -174,6 +190,7 @@ async fn read(
             returns: source.cash.returns(Some(id), cash::returned(&money.shares)),
             doubtful_fen: deposits::doubtful(manifest, &source.cash, id),
             is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
+            numbering: Numbering::default(),
             files: ["xlsx", "html"].map(|ending| out.join(file_stem(manifest, id)).with_extension(ending)),
             money,
         }
@@ -268,8 +285,37 @@ impl Statement {
             Line::text("Build", "构建编号", manifest.build.to_string()),
             Line::text("As of", "截至", shown_time(source, source.now)),
             Line::text("State", "状态", state.to_owned()),
+            Line::text("Number", "对账单编号", self.numbering.to_string()),
         ]);
+        if let Some(replaced) = &self.numbering.replaces {
+            let earlier = format!("{} ({})", replaced.number, shown_time(source, replaced.issued_ms));
+            lines.push(Line::text("Replaces number", "取代对账单", earlier));
+            for Difference { item, chinese, before, after } in &replaced.changes {
+                lines.push(Line::text("Changed", "变动", format!("{item} {chinese}: {before} → {after}")));
+            }
+        }
         lines
+    }
+
+    /// Returns the figures by which two statements of a sponsor differ.
+    fn summed_up(&self, source: &Source) -> Figures {
+        let Shares { funded, credited, refunded, payouts, .. } = self.money.shares;
+        let by_hand = source.cash.paid_by_hand().map(|_| credited.fen);
+        let remarks = self.amendments.len() + self.taken_from_users.len() + self.cut_by_operators.len();
+        Figures {
+            funded_fen: funded.fen,
+            opened_fen: self.opened.fen,
+            credited_fen: credited.fen,
+            paid_fen: payouts.map(|payouts| payouts.paid).or(by_hand).unwrap_or_default(),
+            lapsed_fen: payouts.map(|payouts| payouts.lapsed).unwrap_or_default(),
+            refunded_fen: refunded.fen,
+            transferred_fen: self.returns.transferred_fen,
+            taken_back_fen: self.returns.taken_back_fen,
+            due_fen: self.returns.due_fen,
+            views: self.exposures.iter().map(|page| page.shown).sum(),
+            remarks: remarks as u64,
+            is_final: self.is_final,
+        }
     }
 
     fn figures(&self, source: &Source) -> Vec<Line> {

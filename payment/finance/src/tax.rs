@@ -11,18 +11,21 @@ use std::path::Path;
 use std::str::FromStr;
 
 use jiff::civil::Date;
+use payment::cash::PAID_BY_HAND;
 use payment::payout::purse::movement::Movement;
 use payment::payout::purse::{OrderState, Purse};
 use payment::payout::store::Purses;
 use payment::restored;
+use payment::row::RowState;
 use serde::Serialize;
 use sheet::table::{Cell, Column, FileKind, Layout};
 use sheet::words::narrow;
 use ticket::campaign::TaxRate;
 use ticket::money::Fen;
+use ticket::user::Login;
 use world::UnixMs;
 
-use crate::error::{Result, damaged};
+use crate::error::{FinanceError, Result, damaged};
 use crate::headers;
 use crate::source::Source;
 
@@ -88,7 +91,8 @@ pub struct Exported {
 
 /// Returns the months in which winners were paid, or payments came back.
 pub async fn months(source: &Source) -> Result<BTreeSet<Month>> {
-    let mut months = BTreeSet::new();
+    let by_hand = source.cash.get(PAID_BY_HAND).and_then(|entry| source.local(entry.booked_ms));
+    let mut months = BTreeSet::from_iter(by_hand.map(|time| Month(time.date().first_of_month())));
     let mut purses = Purses::new(&*source.kv, source.manifest.build);
     while let Some(page) = purses.next_page().await? {
         let times = page.iter().flat_map(Purse::movements).filter_map(|movement| source.local(movement.at));
@@ -107,12 +111,61 @@ pub async fn export(
 ) -> Result<Exported> {
     // It fails for a build that was never activated.
     source.winners().await?;
+    let mut file = headers::create(out, kind, LAYOUT, source.language_of(kind))?;
+    let write = |user: &Login, Line { month, net, tax }: Line| {
+        Ok(file.add(&[
+            Cell::Text(&user.to_string()),
+            Cell::SignedYuan(net),
+            Cell::SignedYuan(net + tax),
+            Cell::SignedYuan(tax),
+            Cell::SignedFen(net),
+            Cell::SignedFen(net + tax),
+            Cell::SignedFen(tax),
+            Cell::Own(&month.to_string()),
+            Cell::Text(&source.name),
+        ])?)
+    };
+    let sums = list(source, month, rate, write).await?;
+    file.publish()?;
+    Ok(Exported { file: out.display().to_string(), ..sums })
+}
+
+/// Returns the sums of a month's file, without writing it.
+pub async fn sums(source: &Source, month: Month, rate: TaxRate) -> Result<Exported> {
+    list(source, month, rate, |_, _| Ok(())).await
+}
+
+/// Returns one payment for each winner whom finance has paid by hand, at the time at which it booked that.
+async fn paid_by_hand(source: &Source) -> Result<BTreeMap<Login, Movement>> {
+    let mut payments = BTreeMap::new();
+    let Some(entry) = source.cash.get(PAID_BY_HAND) else { return Ok(payments) };
+    let nothing = Movement { order: 0, at: entry.booked_ms, amount: Fen::ZERO, returns: None };
+    let mut winners = source.winners().await?;
+    while let Some(rows) = winners.next_page().await? {
+        for row in rows.iter().filter(|row| row.state == RowState::Credited) {
+            let payment = payments.entry(row.login()).or_insert(nothing);
+            payment.amount = payment.amount.checked_add(row.amount).ok_or_else(overflow)?;
+        }
+    }
+    Ok(payments)
+}
+
+fn overflow() -> FinanceError {
+    damaged("the books' amounts overflow")
+}
+
+/// Calls `visit` with each line of a month, and returns their sums.
+async fn list(
+    source: &Source,
+    month: Month,
+    rate: TaxRate,
+    mut visit: impl FnMut(&Login, Line) -> Result<()>,
+) -> Result<Exported> {
     let build = source.manifest.build;
     let month_of = |at: UnixMs| source.local(at).map(|time| Month(time.date().first_of_month()));
     let restored = restored::read(&*source.kv, build).await?;
     let lost_months = restored.map(|restored| month_of(restored.saved_ms)..=month_of(restored.restored_ms));
     let mut sums = Exported {
-        file: out.display().to_string(),
         month: month.to_string(),
         rate: rate.to_string(),
         is_month_over: month_of(source.now) > Some(month),
@@ -120,27 +173,20 @@ pub async fn export(
             .is_some_and(|lost| lost.start() != lost.end() && lost.contains(&Some(month))),
         ..Exported::default()
     };
-    let mut file = headers::create(out, kind, LAYOUT, source.language)?;
     let mut purses = Purses::new(&*source.kv, build);
     while let Some(page) = purses.next_page().await? {
         for purse in page {
-            let lines = sums.add(&purse, month, &month_of, rate);
-            for Line { month, net, tax } in lines.ok_or_else(|| damaged("the books' amounts overflow"))? {
-                file.add(&[
-                    Cell::Text(&purse.release.login.to_string()),
-                    Cell::SignedYuan(net),
-                    Cell::SignedYuan(net + tax),
-                    Cell::SignedYuan(tax),
-                    Cell::SignedFen(net),
-                    Cell::SignedFen(net + tax),
-                    Cell::SignedFen(tax),
-                    Cell::Own(&month.to_string()),
-                    Cell::Text(&source.name),
-                ])?;
+            sums.add_others(&purse, month, &month_of).ok_or_else(overflow)?;
+            for line in sums.add(&purse.movements(), month, &month_of, rate).ok_or_else(overflow)? {
+                visit(&purse.release.login, line)?;
             }
         }
     }
-    file.publish()?;
+    for (user, payment) in paid_by_hand(source).await? {
+        for line in sums.add(&[payment], month, &month_of, rate).ok_or_else(overflow)? {
+            visit(&user, line)?;
+        }
+    }
     Ok(sums)
 }
 
@@ -183,14 +229,8 @@ fn lines(movements: &[Movement], month: Month, month_of: MonthOf<'_>, rate: TaxR
 }
 
 impl Exported {
-    /// Adds one winner's purse, and returns its lines; `None` if a sum overflows.
-    fn add(
-        &mut self,
-        purse: &Purse,
-        month: Month,
-        month_of: MonthOf<'_>,
-        rate: TaxRate,
-    ) -> Option<Vec<Line>> {
+    /// Adds the orders of a purse that this month's lines lack; `None` if a sum overflows.
+    fn add_others(&mut self, purse: &Purse, month: Month, month_of: MonthOf<'_>) -> Option<()> {
         for order in &purse.orders {
             let sum = match order.state {
                 OrderState::Paid if order.concluded_ms.and_then(month_of) != Some(month) => {
@@ -201,7 +241,18 @@ impl Exported {
             };
             *sum = sum.checked_add(order.amount)?;
         }
-        let lines = lines(&purse.movements(), month, month_of, rate)?;
+        Some(())
+    }
+
+    /// Adds one winner's payments, and returns their lines; `None` if a sum overflows.
+    fn add(
+        &mut self,
+        movements: &[Movement],
+        month: Month,
+        month_of: MonthOf<'_>,
+        rate: TaxRate,
+    ) -> Option<Vec<Line>> {
+        let lines = lines(movements, month, month_of, rate)?;
         for line in &lines {
             self.net_fen = self.net_fen.checked_add(line.net)?;
             self.gross_fen = self.gross_fen.checked_add(line.net.checked_add(line.tax)?)?;

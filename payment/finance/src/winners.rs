@@ -34,7 +34,7 @@ pub struct Exported<'a> {
 /// Writes the file. After an error, an earlier file at that path is untouched.
 pub async fn export<'a>(source: &'a Source, out: &Path, kind: FileKind) -> Result<Exported<'a>> {
     let mut winners = source.winners().await?;
-    let mut file = WinnersFile::create(out, kind, source.language)?;
+    let mut file = WinnersFile::create(out, kind, source.language_of(kind))?;
     let labels = Labels::of(source);
     while let Some(rows) = winners.next_page().await? {
         for row in &rows {

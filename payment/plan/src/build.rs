@@ -38,6 +38,9 @@ use super::prizes;
 use super::script::Scheme;
 use super::seeds::Seeds;
 
+/// The file of a build that names the language of its workbook.
+pub const LANGUAGE_FILE: &str = "language";
+
 #[derive(Clone, Debug)]
 pub struct BuildOptions {
     pub budget: PathBuf,
@@ -96,6 +99,12 @@ pub fn build(options: &BuildOptions, watch: Watch<'_>) -> Result<BuildSummary, B
     let minted = pool.install(|| run.mint((build, &seeds.build_secret(), None)))?;
     let manifest = finished(minted.complete(Manifest { build, ..planned }), &plan);
     publish_documents(dir.path(), &plan, &manifest, &seeds.sign_key())?;
+    // With a seed, equivalent inputs give identical directories.
+    if let Some(language) = plan.language.filter(|_| options.seed.is_none()) {
+        let file = dir.path().join(LANGUAGE_FILE);
+        let written = RealDisk.publish(&file, language.pick("en\n", "zh\n").as_bytes());
+        written.map_err(|source| BuildError::write(&file, source))?;
+    }
     let keys = dir.path().join("keys");
     run.publish_keys(&keys).map_err(|source| BuildError::write(&keys, source))?;
     if (watch.stop)() {

@@ -14,6 +14,7 @@ use ticket::code;
 use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use world::disk::Disk;
+use world::text::Language;
 
 use super::budget::event::{self, Draft};
 use super::budget::{self, Batch, Budget, Findings};
@@ -36,6 +37,8 @@ pub struct Plan {
     pub script_bytes: Vec<u8>,
     /// Unread parts of the budget, sample rows, late funding, and conflicting rules. They do not prevent a build.
     pub warnings: Vec<PlanError>,
+    /// The language of the budget's header, if the budget is a workbook.
+    pub(crate) language: Option<Language>,
     /// The cells behind the script's lines; empty unless it came from a workbook.
     draft: Draft,
 }
@@ -147,6 +150,7 @@ pub(crate) fn parse_from(
         budget,
         script,
         warnings: capped(warnings),
+        language: is_workbook(&budget_bytes).then(|| budget::language(&budget_bytes)).flatten(),
         draft,
     })
 }

@@ -41,7 +41,7 @@ mod verify;
 
 pub use amend::{AmendOptions, AmendSummary, amend};
 pub use budget::{Batch, Budget, Split, Tier};
-pub use build::{BuildOptions, BuildSummary, Watch, build};
+pub use build::{BuildOptions, BuildSummary, LANGUAGE_FILE, Watch, build};
 pub use capacity::{
     Costs, Crowd, DEFAULT_PARTITIONS, FULL_ENTRY_MESSAGES, GROUPS_MAX, PARTITION_MESSAGES_MAX, Proposal,
     SlotProposal, TICKS_PER_S,

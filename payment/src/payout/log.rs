@@ -7,7 +7,8 @@
 //!   1 release   released before 8 | ceiling 8 | (purse | count 2 | (packet 12 | row)...)...
 //!   2 purses    purse...
 //!   3 refund    nothing
-//!   4 reviews   review | login...        only this kind has format 2
+//!   4 reviews   review | login...        format 2
+//!   5 lasting   review | login...        format 3; holds that also apply to other events
 //! ```
 //! Each purse, row and login follows its length, of 4 bytes. Files never change and are named by their content, so
 //! the logs of two directories merge by copying.
@@ -30,7 +31,8 @@ use super::purse::hold::Review;
 use super::purse::{Purse, Release};
 use crate::row::Row;
 
-pub const FORMAT: u8 = 2;
+pub const FORMAT: u8 = 3;
+const REVIEWS_FORMAT: u8 = 2;
 const FIRST_FORMAT: u8 = 1;
 const FOLDER: &str = "payouts";
 const SUFFIX: &str = ".hbp";
@@ -39,6 +41,7 @@ const RELEASE: u8 = 1;
 const PURSES: u8 = 2;
 const REFUND: u8 = 3;
 const REVIEWS: u8 = 4;
+const LASTING: u8 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
@@ -69,7 +72,16 @@ pub(crate) enum Entry {
     /// The event has ended, and its refund begins.
     Refund,
     /// These users were held, or their holds were lifted.
-    Reviews(Review, Vec<Login>),
+    Reviews(Reviews),
+}
+
+/// One decision about some users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reviews {
+    pub review: Review,
+    pub users: Vec<Login>,
+    /// True for a hold that lasts across events.
+    pub is_lasting: bool,
 }
 
 #[derive(Clone)]
@@ -96,14 +108,14 @@ impl PayoutLog {
     }
 
     /// Records a review that the books have stored for these users.
-    pub fn keep_reviews(&self, review: &Review, users: &[Login]) -> Result<(), LogError> {
-        self.keep(&Entry::Reviews(review.clone(), users.to_vec()))
+    pub fn keep_reviews(&self, reviews: Reviews) -> Result<(), LogError> {
+        self.keep(&Entry::Reviews(reviews))
     }
 
     /// Returns the recorded reviews with their users, in no particular order. It reads one file at a time.
-    pub fn reviews(&self) -> Result<impl Iterator<Item = Result<(Review, Vec<Login>), LogError>>, LogError> {
+    pub fn reviews(&self) -> Result<impl Iterator<Item = Result<Reviews, LogError>>, LogError> {
         Ok(self.names()?.into_iter().filter_map(move |name| match self.read(&name) {
-            Ok(Entry::Reviews(review, users)) => Some(Ok((review, users))),
+            Ok(Entry::Reviews(reviews)) => Some(Ok(reviews)),
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         }))
@@ -167,7 +179,11 @@ impl PayoutLog {
 
 impl Entry {
     fn encode(&self) -> Vec<u8> {
-        let format = if matches!(self, Entry::Reviews(..)) { FORMAT } else { FIRST_FORMAT };
+        let format = match self {
+            Entry::Reviews(Reviews { is_lasting: true, .. }) => FORMAT,
+            Entry::Reviews(_) => REVIEWS_FORMAT,
+            _ => FIRST_FORMAT,
+        };
         let mut bytes = vec![format];
         match self {
             Entry::Release { before, ceiling, additions } => {
@@ -181,8 +197,8 @@ impl Entry {
                 purses.iter().for_each(|purse| put_part(&mut bytes, &purse.encode()));
             }
             Entry::Refund => bytes.put_u8(REFUND),
-            Entry::Reviews(review, users) => {
-                bytes.put_u8(REVIEWS);
+            Entry::Reviews(Reviews { review, users, is_lasting }) => {
+                bytes.put_u8(if *is_lasting { LASTING } else { REVIEWS });
                 review.write(&mut bytes);
                 users.iter().for_each(|user| put_part(&mut bytes, user.to_string().as_bytes()));
             }
@@ -191,9 +207,11 @@ impl Entry {
     }
 
     fn decode(bytes: &[u8]) -> Option<Entry> {
-        if let Some(mut bytes) = bytes.strip_prefix(&[FORMAT, REVIEWS]) {
+        let lasting = bytes.strip_prefix(&[FORMAT, LASTING]);
+        if let Some(mut bytes) = lasting.or(bytes.strip_prefix(&[REVIEWS_FORMAT, REVIEWS])) {
             let review = Review::read(&mut bytes)?;
-            return Some(Entry::Reviews(review, read_all(bytes, read_login)?));
+            let users = read_all(bytes, read_login)?;
+            return Some(Entry::Reviews(Reviews { review, users, is_lasting: lasting.is_some() }));
         }
         let mut bytes = bytes.strip_prefix(&[FIRST_FORMAT])?;
         match bytes.try_get_u8().ok()? {
@@ -290,8 +308,12 @@ mod tests {
             (Entry::Purses(vec![purse]), [&[1, 2][..], &sized_purse].concat()),
             (Entry::Refund, vec![1, 3]),
             (
-                Entry::Reviews(held_at(5), vec![login(7)]),
+                Entry::Reviews(Reviews { review: held_at(5), users: vec![login(7)], is_lasting: false }),
                 b"\x02\x04\x01\0\0\0\0\0\0\0\x05\0\x03bot\0\0\0\x017".to_vec(),
+            ),
+            (
+                Entry::Reviews(Reviews { review: held_at(5), users: vec![login(7)], is_lasting: true }),
+                b"\x03\x05\x01\0\0\0\0\0\0\0\x05\0\x03bot\0\0\0\x017".to_vec(),
             ),
         ] {
             assert_eq!(entry.encode(), bytes);

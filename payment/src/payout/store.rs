@@ -11,7 +11,7 @@ use ticket::money::Tally;
 use ticket::user::Login;
 
 use super::command::PurseCommand;
-use super::id::{PURSES, PurseId, sums_key};
+use super::id::{HOLDS, PURSES, PurseId, sums_key};
 use super::purse::hold::{Hold, Review};
 use super::purse::{Note, NoteKind, Purse};
 use super::sums::{GroupSums, Sums};
@@ -76,6 +76,20 @@ pub async fn reviews(kv: &dyn Kv, ids: &[PurseId]) -> Result<Vec<Option<Review>>
         }
     }
     Ok(reviews)
+}
+
+/// Returns the purses of all users who are held in a build, also of those to whom nothing is released.
+pub async fn held(kv: &dyn Kv, build: BuildId) -> Result<Vec<PurseId>, StoreError> {
+    let mut walk = Walk::new(kv, keyspace::of_build(HOLDS, build.tag()));
+    let mut held = Vec::new();
+    while let Some(pairs) = walk.next().await? {
+        for (key, value) in pairs {
+            let read = key.strip_prefix(HOLDS).and_then(PurseId::from_bytes).zip(Review::decode(&value));
+            let (id, review) = read.ok_or_else(|| StoreError::Unreadable("a user's hold".to_owned()))?;
+            held.extend(review.hold().map(|_| id));
+        }
+    }
+    Ok(held)
 }
 
 /// Adds up the sums of all groups. Each group's sums are of one moment, so the result is balanced.

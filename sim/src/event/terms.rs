@@ -72,6 +72,34 @@ impl Terms {
         self.budget.batches.iter().map(order_of).collect()
     }
 
+    /// Returns the sponsor of each row.
+    pub fn sponsors(&self) -> impl Iterator<Item = (BatchId, u32)> {
+        self.budget.batches.iter().map(|batch| (batch.id, batch.sponsor_id))
+    }
+
+    /// Returns the sum of a sponsor's rows; `None` if one has left the budget, whose packets may have been won.
+    pub fn total_fen(&self, sponsor_id: u32) -> Option<u64> {
+        let is_own = |batch: &&Batch| batch.sponsor_id == sponsor_id;
+        let total = self.budget.batches.iter().filter(is_own).map(|batch| batch.total.get()).sum();
+        self.left.iter().find(is_own).is_none().then_some(total)
+    }
+
+    /// Moves a part of one row to a new row of the same sponsor, and says so.
+    pub fn move_to_new_row(&mut self, chance: &mut Stream) -> Option<String> {
+        let id = BatchId(
+            self.budget.batches.iter().chain(&self.left).map(|batch| batch.id.0).max()?.checked_add(1)?,
+        );
+        let at = chance.random_range(0..self.budget.batches.len());
+        let batch = &mut self.budget.batches[at];
+        let kept = (batch.count * chance.random_range(LOWERED_PERCENT)).div_ceil(100);
+        let moved = Some(batch.count - kept).filter(|moved| *moved > 0)?;
+        let new = Batch { id, ..scaled(batch, moved) };
+        *batch = scaled(batch, kept);
+        let said = format!("sponsor {} moves {moved} packets to row {id}", new.sponsor_id);
+        self.budget.batches.push(new);
+        Some(said)
+    }
+
     /// Returns the batches whose kind has no share in the slots after the first `begun`.
     pub fn without_share(&self, begun: usize) -> BTreeSet<BatchId> {
         let has_share = |kind| self.slots.iter().skip(begun).any(|slot| 0 < slot.shares[&kind]);

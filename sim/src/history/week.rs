@@ -10,6 +10,8 @@ use payment::payout::id::{OrderId, PurseId};
 use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::user::Login;
 
+use super::cash::SeenCash;
+
 #[derive(Clone, Debug, Default)]
 pub struct WeekHistory {
     pub events: Vec<SeenEvent>,
@@ -21,6 +23,8 @@ pub struct WeekHistory {
     pub limits: Option<DailyLimits>,
     pub holds: Vec<SeenHold>,
     pub delayed: Vec<DelayedPacket>,
+    /// True if the operator follows advice.
+    pub is_advised: bool,
 }
 
 /// One user's hold in one event.
@@ -67,6 +71,7 @@ pub struct SeenEvent {
     pub first_lapse_ms: Option<u64>,
     /// `None` until the event is finished.
     pub outcome: Option<EventOutcome>,
+    pub cash: SeenCash,
 }
 
 /// A packet whose open was acknowledged.
@@ -103,6 +108,8 @@ pub enum PaidBy {
     /// A wallet that the terms do not name.
     OtherWallet,
     Bank,
+    /// Finance itself, from the list of winners.
+    Hand,
 }
 
 #[derive(Clone, Copy, Debug)]

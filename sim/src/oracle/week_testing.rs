@@ -28,6 +28,7 @@ pub fn sound() -> WeekHistory {
         told: BTreeMap::from([((USER, packet(1)), TOLD)]),
         first_lapse_ms: None,
         outcome: Some(EventOutcome { refunded: 300, purses: BTreeMap::from([(USER, purse)]) }),
+        cash: Default::default(),
     };
     let id = PurseId::of(BUILD, &USER).order(0);
     let payment =

@@ -3,21 +3,25 @@
 //! Invariant: a step may be refused only if [`may_be_refused`] says so, or while a restored cluster has not caught
 //! up. Any other failure ends the week.
 
+mod advice;
+mod cash;
 mod events;
 mod files;
 mod frontend;
 mod holds;
 mod launches;
 mod machines;
+mod outbox;
 mod payouts;
 mod restores;
 mod rush;
 mod straggler;
 mod users;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use admin::clients;
@@ -33,9 +37,11 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use http::Method;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use payment::payout::settings::DAY;
+use payment::archive::Archive;
+use payment::payout::settings::{Backend, DAY, Settings};
 use rand::RngExt;
 use ticket::sign::SigningKey;
+use ticket::user::Login;
 use world::rng::{Seed, Stream};
 use world::{Clock, UnixMs, ZoneId};
 
@@ -63,6 +69,8 @@ const INTERRUPTED_WITHIN_MS: u64 = 600;
 const STEP_WITHIN: Duration = Duration::from_secs(180);
 /// Time in which nodes read the records again after a skip.
 const AWAKE_AFTER: Duration = Duration::from_millis(300);
+/// Longer than any deadline lies ahead.
+const LATE_DAYS: u32 = 16;
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// The result of a step, in words; `None` if it found nothing to do.
@@ -87,6 +95,10 @@ struct Event {
     apps: Vec<users::App>,
     /// Answers of the bank that are not booked yet, the oldest first.
     answers: Vec<files::BankAnswer>,
+    /// The cluster's back end at the launch.
+    backend: Option<Backend>,
+    /// The archive that lies in the closing folder.
+    archive: Option<Arc<Archive>>,
 }
 
 pub(super) struct Operator {
@@ -107,12 +119,16 @@ pub(super) struct Operator {
     /// Chance for the moments at which commands are killed; `None` while none is.
     interruptions: Mutex<Option<Stream>>,
     is_crash_due: bool,
+    /// The table `[payout]` that names the wallet.
+    wallet: Settings,
+    lasting_holds: BTreeSet<Login>,
+    is_disk_full: AtomicBool,
 }
 
 /// Returns true for a step that the operator tries without knowing whether its time has come.
 fn may_be_refused(step: Step) -> bool {
     use Step::*;
-    matches!(step, Amend | Undo | ReleaseShort | Extend | Export | Import | Lapse | CloseOrders)
+    matches!(step, Amend | MoveRows | Undo | ReleaseShort | Extend | Export | Import | Lapse | CloseOrders)
 }
 
 /// Returns true for a step that does not wait for a lost zone, nor for a restored cluster to catch up.
@@ -137,6 +153,11 @@ async fn skip_to(date: UnixMs) {
     tokio::time::sleep(AWAKE_AFTER).await;
 }
 
+async fn pass_days(days: u32) -> Done {
+    skip_to(now().plus(DAY * days)).await;
+    Ok(Some("the time has passed".to_owned()))
+}
+
 impl Operator {
     pub fn new(
         seed: u64,
@@ -150,6 +171,7 @@ impl Operator {
             chance: stream(seed, Purpose::Week, 1),
             shared,
             session_key,
+            wallet: cluster.payout.clone().expect("a simulated cluster has a wallet"),
             cluster,
             disk: SimDisk::new(),
             events: Vec::new(),
@@ -159,6 +181,8 @@ impl Operator {
             lost_zone: None,
             interruptions: Mutex::default(),
             is_crash_due: false,
+            lasting_holds: BTreeSet::new(),
+            is_disk_full: AtomicBool::new(false),
         }
     }
 
@@ -177,6 +201,9 @@ impl Operator {
             self.take(*step).await?;
         }
         self.mend().await?;
+        if steps.contains(&Step::Advised) {
+            return self.follow_advice_to_the_end().boxed_local().await;
+        }
         for _ in self.before(Phase::Finished) {
             self.take(Step::Finish).await?;
         }
@@ -204,7 +231,7 @@ impl Operator {
         for number in numbers {
             let crash = matches!(
                 step,
-                Amend | Release | FollowDelayed | Hold | Unhold | Export | Import | CatchUp | Finish
+                Amend | Release | FollowDelayed | Hold | Unhold | Export | Import | CatchUp | Finish | Advice
             )
             .then(|| self.plan_crash())
             .flatten();
@@ -232,28 +259,38 @@ impl Operator {
             }
             Err(failure) => return Err(failure.prefixed(step)),
         };
+        self.write_diary(step, &words);
+        Ok(())
+    }
+
+    fn write_diary(&self, step: Step, words: &str) {
         let hour = now().since(UnixMs(EPOCH_MS)).as_secs() / HOUR.as_secs();
         let line = format!("{:>6} ms, hour {hour:>3}  {step:13}  {words}", time::elapsed_ms());
         tracing::info!(target: "sim::week", "{line}");
         self.shared.diary.lock().lines.push(line);
-        Ok(())
     }
 
     fn begin(&mut self, step: Step, number: usize) -> LocalBoxFuture<'_, Done> {
         match step {
-            Step::ByFile | Step::Limits => async { Ok(Some("in force all week".to_owned())) }.boxed_local(),
-            Step::Interrupt | Step::Crash => async move { self.expect_fault(step) }.boxed_local(),
+            Step::ByFile | Step::Limits | Step::ByHand | Step::Advised => {
+                async { Ok(Some("in force all week".to_owned())) }.boxed_local()
+            }
+            Step::Interrupt | Step::Crash | Step::FillDisk => {
+                async move { self.expect_fault(step) }.boxed_local()
+            }
             Step::Win => self.win(users::ALL_RELEASED_PERCENT).boxed_local(),
             Step::WinHalf => self.win(users::HALF_PERCENT).boxed_local(),
             Step::Reopen => self.reopen().boxed_local(),
-            Step::Day => {
-                skip_to(now().plus(DAY)).map(|()| Ok(Some("it has passed".to_owned()))).boxed_local()
-            }
+            Step::Day => pass_days(1).boxed_local(),
+            Step::Late => pass_days(LATE_DAYS).boxed_local(),
+            Step::Month => self.pass_month().boxed_local(),
+            Step::Advice => self.follow_due_advice().boxed_local(),
+            Step::SwitchBackEnd => self.switch_back_end().boxed_local(),
             Step::Overdue => self.pass_next_deadline().boxed_local(),
             Step::NextEvent => self.next_event().boxed_local(),
             Step::Relaunch => self.relaunch(number).boxed_local(),
             Step::Abandon => async move { self.abandon() }.boxed_local(),
-            Step::Amend => self.amend(number).boxed_local(),
+            Step::Amend | Step::MoveRows => self.amend(number, step == Step::MoveRows).boxed_local(),
             Step::Undo => self.undo(number).boxed_local(),
             Step::StopSponsor => self.stop_sponsor(number).boxed_local(),
             Step::Credit => self.credit(number).boxed_local(),
@@ -263,6 +300,7 @@ impl Operator {
             Step::FollowDelayed => self.follow_delayed(number).boxed_local(),
             Step::Rush => self.rush(number).boxed_local(),
             Step::Hold => self.hold(number).boxed_local(),
+            Step::HoldLasting => self.hold_lasting(number).boxed_local(),
             Step::Unhold => self.unhold(number).boxed_local(),
             Step::Pause => self.pause(number).boxed_local(),
             Step::Resume => self.resume(number).boxed_local(),
@@ -298,6 +336,7 @@ impl Operator {
     fn expect_fault(&mut self, fault: Step) -> Done {
         match fault {
             Step::Crash => self.is_crash_due = true,
+            Step::FillDisk => *self.is_disk_full.get_mut() = true,
             _ => *self.interruptions.lock() = Some(Seed::from_number(self.chance.random()).stream(0)),
         }
         Ok(Some("strikes later steps".to_owned()))
@@ -309,6 +348,15 @@ impl Operator {
         let Some(chance) = interruptions.as_mut() else { return STEP_WITHIN };
         let short = Duration::from_millis(chance.random_range(0..INTERRUPTED_WITHIN_MS));
         if chance.random_ratio(1, INTERRUPTED_ONE_IN) { short } else { STEP_WITHIN }
+    }
+
+    fn backend(&self) -> Option<Backend> {
+        self.cluster.payout.as_ref().map(|settings| settings.backend)
+    }
+
+    /// Returns true if hongbao pays an event through the back end that the cluster has now.
+    fn is_paid_by_cluster(&self, number: usize) -> bool {
+        self.backend().is_some() && self.events[number].backend == self.backend()
     }
 
     fn newest(&self) -> usize {

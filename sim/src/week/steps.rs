@@ -20,6 +20,20 @@ pub enum Step {
     ByFile,
     /// All week, the wallet has daily limits, in total and for each user.
     Limits,
+    /// The cluster begins without a back end, so finance pays by hand.
+    ByHand,
+    /// The operator ends events only by following advice, and I18 judges the cash. Restores do not belong here.
+    Advised,
+    /// For each event, the operator runs the advised commands until one has to wait.
+    Advice,
+    /// Sixteen days pass.
+    Late,
+    /// Time passes until the next month, and finance files its tax returns.
+    Month,
+    /// The cluster gets a wallet or, if it has one, the back end `file`. Finance files the archives away.
+    SwitchBackEnd,
+    /// The next advised export cannot write its file.
+    FillDisk,
     /// From now on, commands are killed at random moments, and repeated.
     Interrupt,
     /// A node loses its power during the next amendment, release, hold, export, import, catch-up or finish.
@@ -42,6 +56,8 @@ pub enum Step {
     Abandon,
     /// The event is amended.
     Amend,
+    /// An amendment moves a part of a sponsor's row to a new one.
+    MoveRows,
     /// The newest amendment is taken back.
     Undo,
     /// A sponsor is stopped, or a stopped one is resumed.
@@ -60,6 +76,8 @@ pub enum Step {
     Rush,
     /// `payout hold` for half of the users.
     Hold,
+    /// `payout hold --lasting` for half of the users.
+    HoldLasting,
     /// `payout unhold` for half of the held users.
     Unhold,
     /// `payout pause`.
@@ -199,11 +217,55 @@ const OPENINGS: &[(u32, &[Step])] = {
     ]
 };
 
+/// What happens around an operator who follows advice.
+const ADVISED_EPISODES: &[(u32, &[Step])] = {
+    use Step::*;
+    &[
+        (3, &[Win]),
+        (3, &[WinHalf, Release]),
+        (1, &[Follow]),
+        (1, &[FollowDelayed]),
+        (2, &[Amend, Win]),
+        (3, &[MoveRows, Win]),
+        (1, &[Amend, Undo]),
+        (1, &[Hold, WinHalf]),
+        (2, &[HoldLasting, NextEvent, WinHalf, Release]),
+        (2, &[Unhold]),
+        (1, &[Pause, Advice, Resume]),
+        (1, &[FailPayees, WinHalf, Release]),
+        (1, &[BlockPayees, WinHalf, Release]),
+        (1, &[HidePayments, WinHalf, Release]),
+        (1, &[HoldOrders, WinHalf, Release]),
+        (1, &[Heal]),
+        (3, &[NextEvent, WinHalf, Day, Advice]),
+        (2, &[Late, Advice]),
+        (2, &[Day, Advice]),
+        (2, &[Advice, Month, Return, Import]),
+        (2, &[SwitchBackEnd]),
+        (1, &[Late, Advice, Day, Advice, SwitchBackEnd, NextEvent, WinHalf]),
+        (2, &[FillDisk]),
+        (2, &[Interrupt]),
+        (1, &[Crash]),
+    ]
+};
+
+const ADVISED_BACK_ENDS: [Option<Step>; 5] =
+    [None, None, Some(Step::Limits), Some(Step::ByFile), Some(Step::ByHand)];
+
+const ADVISED_OPENINGS: &[(u32, &[Step])] = &[(1, &[Step::WinHalf]), (2, &[Step::WinHalf, Step::Release])];
+
+/// Returns the week of a seed. The operator of an even one follows advice.
 pub fn draw(seed: u64) -> Vec<Step> {
     let chance = &mut stream(seed, Purpose::Week, 0);
-    let mut steps = Vec::from_iter(BACK_ENDS.choose(chance).copied().flatten());
+    let is_advised = seed.is_multiple_of(2);
+    let (back_ends, openings, episodes) = match is_advised {
+        true => (&ADVISED_BACK_ENDS[..], ADVISED_OPENINGS, ADVISED_EPISODES),
+        false => (&BACK_ENDS[..], OPENINGS, EPISODES),
+    };
+    let mut steps = Vec::from_iter(is_advised.then_some(Step::Advised));
+    steps.extend(back_ends.choose(chance).copied().flatten());
     for episode in 0..=chance.random_range(EPISODES_PER_WEEK) {
-        let choices = if episode == 0 { OPENINGS } else { EPISODES };
+        let choices = if episode == 0 { openings } else { episodes };
         let (_, drawn) =
             choices.choose_weighted(chance, |(weight, _)| *weight).expect("weights are positive");
         steps.extend_from_slice(drawn);

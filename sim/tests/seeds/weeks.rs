@@ -116,3 +116,29 @@ fn an_option_that_a_week_would_ignore_is_refused() {
     let (_, said) = run(&format!("{PROGRAM} run --scenario week --moves"), 2);
     assert!(said.contains("--moves does not apply to a week"), "{said}");
 }
+
+fn advised(summary: &Value) -> Vec<&str> {
+    let effects = summary["faults"].as_object().expect("counts").keys();
+    effects.filter_map(|effect| effect.strip_prefix("advised-")).collect()
+}
+
+#[test]
+fn advice_pays_late_winners_and_ends_an_event_whose_back_end_is_gone() {
+    let summary = play("advised,win-half,move-rows,release,month,return,import,switch-back-end,fill-disk");
+    for command in ["payout-export", "payout-import", "refund-show", "event-delete"] {
+        assert!(advised(&summary).contains(&command), "{command}: {summary}");
+    }
+    assert!(!advised(&summary).contains(&"payout-lapse"), "{summary}");
+}
+
+#[test]
+fn advice_never_pays_again_whom_finance_has_paid_by_hand() {
+    let summary = play("advised,by-hand,win-half,late,advice,switch-back-end,next-event,win-half");
+    let mut verdicts = summary["invariants"].as_array().expect("a list").iter();
+    assert!(verdicts.any(|verdict| verdict["id"] == "I18"), "{summary}");
+}
+
+#[test]
+fn a_lasting_hold_outlives_a_restore_and_its_event_until_it_is_lifted() {
+    play("snapshot,hold-lasting,restore,catch-up,next-event,win,release,unhold");
+}

@@ -17,6 +17,7 @@ use ticket::control::{EventRecord, EventState};
 use ticket::money::yuan;
 use tokio::time::{Instant, sleep};
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 use world::poll::Poll;
 
 use super::wait::{Unpaid, Wait};
@@ -194,7 +195,9 @@ impl<'a> Procedure<'a> {
     /// Returns the limits of the build's payouts; `None` if its winners are only credited.
     async fn pay_limits(&self) -> Result<Option<PayLimits>> {
         let configured = self.connected.cluster.payout.as_ref();
-        let backend = match (self.treasury().way().await?, configured) {
+        let way = self.treasury().way().await?;
+        let backend = match (way, configured) {
+            (_, Some(settings)) if armed(Mutant::WayFromSettings) => settings.backend,
             _ if self.build.check_deployable().is_err() => return Ok(None),
             (Some(Way::ByHand), _) | (None, None) => return Ok(None),
             (Some(Way::Through(backend)), _) => backend,
@@ -411,7 +414,8 @@ impl<'a> Procedure<'a> {
         Box::pin(async move {
             let report = payout::report(self.connected).await?;
             let kv = &*self.money.sources().kv;
-            let wait = unpaid::read(self.connected, kv, &report, self.build.manifest.build).await?;
+            let wait = unpaid::read(self.connected, kv, &report, self.build.manifest.build, Some(self.build))
+                .await?;
             Ok(wait.map(|wait| (wait, report.now_ms)))
         })
     }

@@ -4,6 +4,7 @@
 //! approval.
 
 mod directory;
+mod held;
 mod reuse;
 mod rules;
 
@@ -96,6 +97,9 @@ impl<'a> Procedure<'a> {
             self.check_health().await?;
             let would = self.activate(options, true).await?;
             self.check_payable(&would.report, options)?;
+            for warning in held::warnings(&*self.money.sources().kv).await? {
+                self.warn(&warning);
+            }
             self.frontend.review(&self, &would.report).await?;
 
             let mut steps = vec![AgendaStep::Activate { accept: options.accept.clone() }];

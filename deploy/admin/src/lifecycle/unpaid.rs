@@ -5,19 +5,43 @@ use payment::cash::{CashBook, Way};
 use ticket::id::BuildId;
 
 use super::next::Remains;
-use super::wait::Wait;
-use crate::api::history::EventSummary;
+use super::wait::{Unpaid, Wait};
+use crate::api::history::{EventSummary, Stage};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, Result};
+use crate::event::distribute::BuildDir;
+use crate::money::cash;
+use crate::money::payout::bank_files::has_unsent_orders;
 use crate::money::payout::overdue::Overdue;
 use crate::money::payout::{self, PayoutsReport};
 
+/// Reads what an event's payouts wait for, and what is left to do after its refund. `directory` has the entries of
+/// the cash book that a restore has lost.
+pub async fn open_money(
+    connected: &Connected,
+    kv: &dyn Kv,
+    event: &EventSummary,
+    directory: Option<&BuildDir>,
+) -> Result<(Option<Wait>, Remains)> {
+    if !matches!(event.state, Stage::Closed | Stage::Refunded) {
+        return Ok((None, Remains::default()));
+    }
+    let report = payout::report(connected).await?;
+    let wait = read(connected, kv, &report, event.build, directory).await?;
+    let Some(directory) = directory.filter(|_| event.state == Stage::Refunded) else {
+        return Ok((wait, Remains::unknown(event)));
+    };
+    let book = cash::read(kv, directory).await?;
+    Ok((wait, remains(connected, &report, event, &book).await?))
+}
+
 /// Reads what a build's payouts wait for; `None` if nothing that was released is unpaid.
-pub async fn read(
+pub(super) async fn read(
     connected: &Connected,
     kv: &dyn Kv,
     report: &PayoutsReport,
     build: BuildId,
+    directory: Option<&BuildDir>,
 ) -> Result<Option<Wait>> {
     let Some(payouts) = report.of_build(build) else { return Ok(None) };
     let overdue = match Overdue::read(kv, payouts, connected.cluster.payout.as_ref(), report.now_ms).await {
@@ -25,7 +49,15 @@ pub async fn read(
         Err(error) if error.kind == ErrorKind::Denied => Overdue::default(),
         overdue => overdue?,
     };
-    Ok(Wait::of_payouts(payouts, overdue, report.backend, report.now_ms))
+    let mut wait = Wait::of_payouts(payouts, overdue, report.backend, report.now_ms);
+    if let Some(Wait::Payouts { cause: cause @ Unpaid::BankAnswer, .. }) = &mut wait {
+        match has_unsent_orders(kv, build, directory).await {
+            Ok(true) => *cause = Unpaid::Export,
+            Err(error) if error.kind != ErrorKind::Denied => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(wait)
 }
 
 /// Reads what is left to do for a refunded event.

@@ -2,12 +2,14 @@
 //!
 //! Invariant: a lapse is advised only if all that is owed is unpayable.
 
+use payment::payout::file::import::LATE_REQUESTS_WITHIN;
 use payment::payout::mandate::Terms;
 use payment::payout::settings::{Backend, DAY, next_midnight};
 use serde::{Serialize, Serializer};
 use ticket::id::BuildId;
 use ticket::money::Fen;
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 use world::text::grouped;
 
 use crate::advice::{Command, Next};
@@ -39,8 +41,14 @@ pub enum Unpaid {
     Withdrawals,
     Export,
     BankAnswer,
-    /// The deadline has passed, and some orders have no final answer.
+    /// Payers send nothing any more, and some of their orders have no final answer.
     OpenOrders,
+    /// Payers have found that the back end will never pay some open orders.
+    ExpiredOrders,
+    /// Payers have got no final answer, and nothing that they sent is on its way any more.
+    BackEndAnswer,
+    /// The nodes no longer have the event's back end.
+    Reroute,
     Lapse,
     /// The deadline has passed, and payers can go on until this new one.
     #[serde(untagged, serialize_with = "name_extension")]
@@ -65,7 +73,9 @@ impl Unpaid {
             }
             Unpaid::Paused => Command::PayoutStatus.into(),
             Unpaid::Export => Command::PayoutExport.with(["--out", "orders.xlsx"]),
-            Unpaid::BankAnswer => Command::PayoutImport.with(["result.xlsx"]),
+            Unpaid::BankAnswer | Unpaid::BackEndAnswer => Command::PayoutImport.with(["result.xlsx"]),
+            Unpaid::ExpiredOrders => Command::PayoutClose.into(),
+            Unpaid::Reroute => Command::PayoutReroute.into(),
             Unpaid::Extension(deadline) => Command::PayoutExtend.with(["--deadline", &rfc3339(deadline)]),
             Unpaid::Lapse => Command::PayoutLapse.into(),
         }
@@ -81,13 +91,36 @@ impl Unpaid {
             Unpaid::Export => "They have to be paid by a bank file. To write it, run",
             Unpaid::BankAnswer => "They wait for the bank. Save its answer as result.xlsx, and run",
             Unpaid::OpenOrders => {
-                "Some orders are still open: close them, or import their results. To list them, run"
+                "Some orders are still open. Wait until a day after the deadline. To list them, run"
+            }
+            Unpaid::ExpiredOrders => {
+                "The back end never took some orders. To free their money for a file, run"
+            }
+            Unpaid::BackEndAnswer => {
+                "Look up each open order at the back end; `hongbao payout status --stuck` lists them. Save the \
+                 results as result.xlsx, and run"
+            }
+            Unpaid::Reroute => {
+                "The cluster no longer has their back end. Put it back, or pay them by file with"
             }
             Unpaid::Extension(_) => "The deadline passed before they were paid. To let payers go on, run",
             Unpaid::Lapse => {
                 "Their winners are on hold, were refused, or won too little for an order. Unless you can pay \
                  them by file, return the money to the sponsors with"
             }
+        }
+    }
+
+    /// Returns the way to end the orders that are open after the deadline.
+    fn of_open_orders(terms: &Terms, overdue: Overdue, now: UnixMs) -> Unpaid {
+        if overdue.awaits_bank {
+            Unpaid::BankAnswer
+        } else if overdue.has_expired {
+            Unpaid::ExpiredOrders
+        } else if terms.deadline_ms.plus(LATE_REQUESTS_WITHIN) <= now {
+            Unpaid::BackEndAnswer
+        } else {
+            Unpaid::OpenOrders
         }
     }
 
@@ -118,12 +151,23 @@ impl Wait {
         let is_late = terms.deadline_ms <= now;
         let cause = match terms.backend {
             _ if payouts.mandate.paused.is_some() => Unpaid::Paused,
+            Backend::File if overdue.awaits_back_end && !overdue.awaits_bank && overdue.has_payable => {
+                Unpaid::Export
+            }
+            Backend::File if overdue.awaits_back_end => Unpaid::of_open_orders(terms, overdue, now),
             Backend::File if has_orders => Unpaid::BankAnswer,
-            _ if is_late && has_orders => Unpaid::OpenOrders,
-            _ if is_late && unpaid_fen <= overdue.unpayable => Unpaid::Lapse,
+            _ if is_late && has_orders => Unpaid::of_open_orders(terms, overdue, now),
+            _ if is_late && unpaid_fen <= overdue.stopped => Unpaid::Payers,
+            _ if is_late && (unpaid_fen <= overdue.unpayable || armed(Mutant::LapseAdvisedFirst)) => {
+                Unpaid::Lapse
+            }
+            _ if is_late && Some(unpaid_fen) <= overdue.unpayable.checked_add(overdue.given_up) => {
+                Unpaid::Export
+            }
             _ if is_late => Unpaid::after_deadline(terms, overdue, backend, now),
             _ if unpaid_fen == payouts.held.fen => Unpaid::Held,
             Backend::File => Unpaid::Export,
+            own if backend != Some(own) => Unpaid::Reroute,
             backend if backend.needs_withdrawal() && !has_orders => Unpaid::Withdrawals,
             _ => Unpaid::Payers,
         };
@@ -250,8 +294,29 @@ mod tests {
     }
 
     #[test]
+    fn every_open_order_gets_a_command_that_ends_it() {
+        let open = payouts(Backend::Wallet, 100, 1);
+        let of = |overdue| cause_if(&open, overdue, DEADLINE);
+        assert_eq!(of(Overdue { awaits_bank: true, ..Overdue::default() }), Some(Unpaid::BankAnswer));
+        assert_eq!(of(Overdue { has_expired: true, ..Overdue::default() }), Some(Unpaid::ExpiredOrders));
+        assert_eq!(cause(&open, DEADLINE.plus(DAY)), Some(Unpaid::BackEndAnswer));
+    }
+
+    #[test]
+    fn the_open_orders_of_a_replaced_back_end_keep_nobody_else_waiting() {
+        let of = |has_payable| {
+            let overdue = Overdue { awaits_back_end: true, has_payable, ..Overdue::default() };
+            cause_if(&payouts(Backend::File, 100, 1), overdue, EARLY)
+        };
+        assert_eq!([of(true), of(false)], [Some(Unpaid::Export), Some(Unpaid::OpenOrders)]);
+    }
+
+    #[test]
     fn payers_are_awaited_only_for_money_that_they_may_send() {
-        assert_eq!(cause(&payouts(Backend::Wechat, 100, 0), EARLY), Some(Unpaid::Withdrawals));
+        let of_wechat = payouts(Backend::Wechat, 100, 0);
+        let wait = Wait::of_payouts(&of_wechat, Overdue::default(), Some(Backend::Wechat), EARLY);
+        assert!(matches!(wait, Some(Wait::Payouts { cause: Unpaid::Withdrawals, .. })), "{wait:?}");
+        assert_eq!(cause(&of_wechat, EARLY), Some(Unpaid::Reroute), "the nodes have a wallet");
         let mut owing = payouts(Backend::Wallet, 100, 0);
         owing.held.fen = Fen::new(99);
         assert_eq!(cause(&owing, EARLY), Some(Unpaid::Payers));

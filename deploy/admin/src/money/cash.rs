@@ -14,12 +14,13 @@ use serde::{Deserialize, Serialize};
 use ticket::control::{FORMAT, decode, encode};
 use ticket::id::BuildId;
 use ticket::money::Fen;
+use world::mutant::{Mutant, armed};
 
 use crate::advice::Command;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
-use crate::money::release::Treasury;
+use crate::money::release::{Revision, RevisionPlan, Treasury};
 use crate::money::{payout, restored};
 use crate::security::people::MoneyStep;
 
@@ -52,6 +53,8 @@ pub struct BookingPlan {
     pub fact: Fact,
     /// False if the cluster's book says this already.
     pub is_new: bool,
+    /// True for the way of payouts that have begun. It is changed in their terms, and not in the book.
+    pub revises_terms: bool,
 }
 
 fn folder(build: &BuildDir) -> PathBuf {
@@ -100,7 +103,9 @@ pub(crate) fn merge(build: &BuildDir, other: &BuildDir) -> Result<()> {
 /// Refuses to pay an event another way than its own. `backend` is the one that would pay.
 pub fn check_way(build: BuildId, way: Option<Way>, backend: Option<Backend>) -> Result<()> {
     let wanted = Way::of(backend);
-    let Some(way) = way.filter(|way| *way != wanted) else { return Ok(()) };
+    let Some(way) = way.filter(|way| *way != wanted && !armed(Mutant::WayFromSettings)) else {
+        return Ok(());
+    };
     let message = format!(
         "the winners of build {build} are paid {way}, not {wanted}. If none of them has been paid, two \
          treasurers can change that with `hongbao payout reroute --build DIR`"
@@ -155,7 +160,7 @@ impl Treasury {
                 self.plan_settlement(Fact::TakenBack, &book, sponsor_id, Some(fen), reference).await?
             }
         };
-        Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact })
+        Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact, revises_terms: false })
     }
 
     async fn plan_reroute(
@@ -164,24 +169,25 @@ impl Treasury {
         in_cluster: &CashBook,
         book: &CashBook,
     ) -> Result<BookingPlan> {
-        let way = Way::of(payout::report(connected).await?.backend);
-        let fact = Fact::Way { number: in_cluster.next_way_number(), way };
-        let obstacle = match self.terms_in_force().await? {
-            Some(signed) if Way::Through(signed.terms.backend) == way => None,
-            Some(_) => {
-                Some("hongbao has begun to pay it; after the deadline, `hongbao payout export` pays the rest")
-            }
-            None if book.paid_by_hand().is_some() => Some("finance has paid its winners by hand"),
-            None => return Ok(BookingPlan { fact, is_new: in_cluster.way() != Some(way) }),
-        };
-        match obstacle {
-            Some(why) => {
-                let message =
-                    format!("event {} keeps its way of paying, because {why}", self.build().title());
-                Err(OpError::new(ErrorKind::Refused, message))
-            }
-            None => Ok(BookingPlan { fact, is_new: false }),
+        let number = in_cluster.next_way_number();
+        if self.terms_in_force().await?.is_some() {
+            let RevisionPlan { before, after } = self.plan_revision(connected, &Revision::Way).await?;
+            let fact = Fact::Way { number, way: Way::Through(after.backend) };
+            return Ok(BookingPlan { fact, is_new: before != after, revises_terms: true });
         }
+        if book.paid_by_hand().is_some() {
+            let message = format!(
+                "event {} keeps its way of paying, because finance has paid its winners by hand",
+                self.build().title()
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        let way = Way::of(payout::report(connected).await?.backend);
+        Ok(BookingPlan {
+            fact: Fact::Way { number, way },
+            is_new: in_cluster.way() != Some(way),
+            revises_terms: false,
+        })
     }
 
     /// Returns the money that finance has to pay by hand.
@@ -244,6 +250,9 @@ impl Treasury {
 
     /// Adds the planned entry. `Refused` until a second treasurer has approved it. It is safe to repeat.
     pub async fn book(&self, connected: &Connected, plan: &BookingPlan, reason: &str) -> Result<()> {
+        if plan.revises_terms {
+            return self.revise(connected, &Revision::Way, reason).await.map(drop);
+        }
         if plan.is_new {
             let booked = self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;
             booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;

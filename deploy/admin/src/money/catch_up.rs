@@ -222,6 +222,7 @@ impl Run<'_> {
             account.needs_bank_files = survey.may_lack_files(&signed.terms, &self.restored);
             if self.restored.is_behind() && !self.options.accept_loss {
                 survey.check(&signed.terms, &self.restored, self.stated.is_some())?;
+                self.treasury.check_orders_are_kept(&signed.terms, others).await?;
             }
         }
         if self.options.dry_run {

@@ -3,7 +3,7 @@
 //! A treasurer's machine changes purses itself, because it has the build's keys. Before that it asks for a
 //! grant here, which takes a second treasurer, and afterwards it gives the grant up.
 
-mod bank_files;
+pub(crate) mod bank_files;
 pub mod close;
 pub mod export;
 pub mod hold;

@@ -241,7 +241,17 @@ fn show_outcome(outcome: &EventOutcome, build: &BuildDir, undo: bool) -> String 
     if undo {
         let earlier = other.map(|earlier| format!("--build {}", quoted(&earlier.path)));
         let earlier = earlier.unwrap_or("the directory that it amended".to_owned());
-        return format!("The amendment was taken back. Use {earlier} again, and back it up.");
+        let deposits =
+            build.manifest.amendment().into_iter().flat_map(|amendment| &amendment.changes.deposits);
+        let notes: String = deposits
+            .map(|deposit| {
+                format!(
+                    "\nTell finance: {}.",
+                    world::text::printable_line(&amend::words::undone_deposit(deposit))
+                )
+            })
+            .collect();
+        return format!("The amendment was taken back. Use {earlier} again, and back it up.{notes}");
     }
     let path = other.as_ref().unwrap_or(build).path.display();
     format!(

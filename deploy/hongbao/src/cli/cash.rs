@@ -4,7 +4,7 @@
 
 use admin::error::Result;
 use admin::event::distribute::BuildDir;
-use admin::money::cash::Booking;
+use admin::money::cash::{Booking, BookingPlan};
 use admin::money::release::Treasury;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -79,7 +79,7 @@ impl BookingArgs {
         let booking = booking(&build)?;
         let treasury = Treasury::connect(&connected, &build).await?;
         let plan = treasury.plan_booking(&connected, &booking).await?;
-        let entry = printable(&format!("event {}: {}", build.title(), describe(&plan.fact, &build)));
+        let entry = printable(&format!("event {}: {}", build.title(), describe(&plan, &build)));
         let event = &build.manifest.event;
         if !self.dry_run {
             if plan.is_new {
@@ -106,11 +106,16 @@ impl BookingArgs {
     }
 }
 
-fn describe(fact: &Fact, build: &BuildDir) -> String {
+fn describe(plan: &BookingPlan, build: &BuildDir) -> String {
     let sponsor = |id: &u32| build.manifest.sponsor_label(*id);
-    match fact {
+    match &plan.fact {
+        Fact::Way { way, .. } if plan.revises_terms => format!("the money that has not left is paid {way}"),
         Fact::Way { way, .. } => format!("its winners are paid {way}, and finance has paid none of them"),
-        Fact::Export { .. } | Fact::BankFile(_) => "an export".to_owned(),
+        Fact::Export { .. }
+        | Fact::BankFile(_)
+        | Fact::UnnumberedFile { .. }
+        | Fact::Refund {}
+        | Fact::Lapse { .. } => plan.fact.name(),
         Fact::PaidByHand { fen } => format!("finance has paid all winners by hand, {fen} yuan"),
         Fact::Transferred(Settlement { sponsor_id, fen, reference }) => {
             format!("{fen} yuan were transferred to sponsor {} ({reference})", sponsor(sponsor_id))

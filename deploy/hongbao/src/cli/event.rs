@@ -259,7 +259,16 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
     let report = connected.event().await?;
     let issued: u64 = report.slots.iter().map(|slot| slot.all.given).sum();
     let is_active = report.event.as_ref().is_some_and(|active| active.build == event.build);
-    let issued = if is_active { format!("{} packets were issued; ", grouped(issued)) } else { String::new() };
+    let uncounted: u64 = report.slots.iter().map(|slot| slot.all.frozen + slot.all.skipped).sum();
+    let issued = match (is_active, uncounted) {
+        (false, _) => String::new(),
+        (true, 0) => format!("{} packets were issued; ", grouped(issued)),
+        (true, _) => format!(
+            "{} packets were issued, and up to {} more by nodes that stopped before they could report them; ",
+            grouped(issued),
+            grouped(uncounted)
+        ),
+    };
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let (books, _) = refund::accounts(&kv, event.build.tag()).await?;
     let sum = |kind| {

@@ -9,6 +9,7 @@ mod winners;
 use std::path::{Path, PathBuf};
 
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
 use admin::money::refund_error;
 use admin::text::event_title;
 use clap::Subcommand;
@@ -23,6 +24,7 @@ use shell::output::Format;
 use world::text::Language;
 
 pub(super) use self::source::Origin;
+pub(super) use self::statement::write_statements;
 use super::dry_run;
 
 #[derive(Debug, Subcommand)]
@@ -83,16 +85,17 @@ pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
         }
         ExportCommand::Winners { origin, out } => {
             let kind = FileKind::of(&out).map_err(failure)?;
-            let source = Source { language: language_of_headers(&out), ..origin.open().await? };
+            let source = Source { csv_language: csv_language(), ..origin.open().await? };
             winners::run(&source, &out, kind, format).await
         }
         ExportCommand::Statement { origin, out, sponsor } => {
-            statement::run(&origin.open().await?, &out, sponsor.as_deref(), format).await
+            let (source, build) = origin.open_with_build().await?;
+            statement::run(&source, &build, &out, sponsor.as_deref(), format).await
         }
         ExportCommand::Tax(args) => tax::run(args, format).await,
         ExportCommand::Ledger { origin, out, detail } => {
             let kind = LedgerKind::of(&out).map_err(failure)?;
-            let source = Source { language: language_of_headers(&out), ..origin.open().await? };
+            let source = Source { csv_language: csv_language(), ..origin.open().await? };
             ledger::run(&source, &out, kind, detail, format).await
         }
     }
@@ -111,10 +114,22 @@ async fn check_books(source: &Source) -> Result<()> {
     begun.map(drop).map_err(failure)
 }
 
-/// Returns the language of a table's headers. Scripts rely on those of a CSV file, so no locale changes them.
-pub(super) fn language_of_headers(out: &Path) -> Language {
-    let is_csv = matches!(FileKind::of(out), Ok(FileKind::Csv));
-    if is_csv && !language::is_named() { Language::English } else { language::chosen() }
+/// Returns the language of a CSV file's headers. Scripts rely on them, so only `--lang` changes them.
+fn csv_language() -> Language {
+    if language::is_named() { language::chosen() } else { Language::English }
+}
+
+/// Returns the language of finance's workbooks: that of `--lang`, of the build's own workbook, or of the locale.
+fn language_of(build: &BuildDir) -> Language {
+    let recorded =
+        build.disk.read(&build.path.join(plan::LANGUAGE_FILE)).ok().filter(|_| !language::is_named());
+    let of_workbook = recorded.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse().ok());
+    of_workbook.unwrap_or_else(language::chosen)
+}
+
+/// Returns the language of the headers of a build's table at `out`.
+pub(super) fn language_of_headers(out: &Path, build: &BuildDir) -> Language {
+    if matches!(FileKind::of(out), Ok(FileKind::Csv)) { csv_language() } else { language_of(build) }
 }
 
 /// Gives an error of finance's files the kind that selects its exit code.

@@ -22,8 +22,16 @@ pub(super) enum PayoutCommand {
     ///
     /// The users need not have won yet. Their money stays owed, and can lapse after the deadline. Support sees the
     /// reason; a user sees only that the payment is under review.
-    Hold(hold::HoldArgs),
+    Hold {
+        #[command(flatten)]
+        args: hold::HoldArgs,
+        /// Hold them in every event, also in later ones, until `payout unhold`; at most 10,000 users in all
+        #[arg(long)]
+        lasting: bool,
+    },
     /// Lift users' holds, so that they are paid; needs a treasurer
+    ///
+    /// A lasting hold is lifted in every event.
     Unhold(hold::HoldArgs),
     #[command(flatten)]
     File(file::FileCommand),
@@ -33,7 +41,8 @@ pub(super) enum PayoutCommand {
     ByHand(BookingArgs),
     /// Pay an event the way that the cluster pays now, instead of the way that it was launched with
     ///
-    /// It is refused once hongbao has begun to pay the event, or finance has booked its own payments.
+    /// Once a wallet or a provider has had the event, the rest goes by file. It is refused once a bank has had
+    /// orders, or finance has booked its own payments.
     Reroute(BookingArgs),
     /// Test a wallet against the wallet contract, or the keys of a provider
     Check(check::Check),
@@ -42,7 +51,10 @@ pub(super) enum PayoutCommand {
 pub(super) async fn run(command: PayoutCommand, format: Format) -> Result<()> {
     match command {
         PayoutCommand::Steer(command) => Box::pin(steer::run(command, format)).await,
-        PayoutCommand::Hold(args) => Box::pin(hold::run(args, HoldStep::Hold, format)).await,
+        PayoutCommand::Hold { args, lasting } => {
+            let step = if lasting { HoldStep::HoldLasting } else { HoldStep::Hold };
+            Box::pin(hold::run(args, step, format)).await
+        }
         PayoutCommand::Unhold(args) => Box::pin(hold::run(args, HoldStep::Lift, format)).await,
         PayoutCommand::File(command) => Box::pin(file::run(command, format)).await,
         PayoutCommand::Terms(command) => Box::pin(terms::run(command, format)).await,

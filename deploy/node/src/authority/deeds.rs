@@ -437,6 +437,9 @@ pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now:
         MoneyStep::Delay { set_ms, delay_ms, revision } => {
             delay::store(kv, request.build, *set_ms, *delay_ms, *revision).await
         }
+        MoneyStep::Refunded(end) if end.outcome == Outcome::Done => {
+            cash::date_refund(kv, request.build, now).await
+        }
         MoneyStep::Book(fact) => cash::book(kv, request.build, fact, now).await,
         _ => Ok(()),
     }

@@ -33,6 +33,7 @@ use world::{Clock, UnixMs};
 use crate::context::AdminContext;
 use crate::event::amend::switch::{name_under, with_windows};
 use crate::event::format::RecordFormat;
+use crate::event::holds::lasting;
 use crate::event::{record, steer, succession};
 use crate::logins::sessions;
 use crate::payouts::cash;
@@ -73,6 +74,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
         let backend = admin.cluster.payout.as_ref().map(|settings| settings.backend);
         cash::begin(kv, record.build, Way::of(backend), now).await?;
+        let copied = lasting::copy_into(kv, record.build, &[]).await?;
         if VIEW_SUMS.is_recorded(kv).await? {
             exposures::begin_sum(kv, record.build).await?;
         }
@@ -86,6 +88,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         let fen = manifest.amount_fen;
         let count = manifest.count;
         journal::note([format!("active event: {before} -> {event}, with {fen} yuan for {count} packets")]);
+        lasting::copy_into(kv, record.build, &copied).await?;
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })

@@ -2,13 +2,17 @@
 //!
 //! Invariant: no hold is stored before every node has reported that it knows holds.
 
+pub(crate) mod lasting;
+
 use std::time::Duration;
 
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::hold::{HoldRequest, HoldStep, USERS_PER_REQUEST, check_build, check_reason};
 use admin::security::journal;
+use kvsvr::api::Kv;
 use payment::payout::command::PurseCommand;
 use payment::payout::id::PurseId;
+use payment::payout::purse::hold::Review;
 use payment::payout::store;
 use ticket::id::BuildId;
 use ticket::user::Login;
@@ -36,12 +40,33 @@ async fn take(admin: &AdminContext, build: BuildId, step: HoldStep, request: Hol
     if !CAMPAIGNS.is_recorded(kv).await? {
         admin.check_campaigns("holds").await?;
     }
-    for answer in store::execute(kv, &commands).await {
-        answer?;
+    let HoldRequest { reason, at_ms, users, lasting: is_lasting } = request;
+    let in_every_build = match step.review(&reason, at_ms) {
+        Review::Held(hold) if is_lasting => lasting::hold(kv, hold, &users).await?,
+        Review::Held(_) => 0,
+        Review::Lifted(_) => lasting::lift(kv, at_ms, &users).await?,
+    };
+    if !(is_lasting && step == HoldStep::Hold) {
+        execute(kv, &commands).await?;
     }
     let verb = if step == HoldStep::Hold { "held" } else { "no longer held" };
-    journal::note(vec![format!("users of build {build} {verb}: {}", commands.len())]);
+    let mut notes = vec![format!("users of build {build} {verb}: {}", commands.len())];
+    notes.extend((in_every_build > 0).then(|| format!("users {verb} in every event: {in_every_build}")));
+    journal::note(notes);
     Ok(())
+}
+
+async fn execute(kv: &dyn Kv, commands: &[PurseCommand]) -> Result<()> {
+    for answer in store::execute(kv, commands).await {
+        answer?;
+    }
+    Ok(())
+}
+
+fn reviews_in(build: BuildId, review: &Review, users: &[Login]) -> Vec<PurseCommand> {
+    let command =
+        |user: &Login| PurseCommand::Review { purse: PurseId::of(build, user), review: review.clone() };
+    users.iter().map(command).collect()
 }
 
 fn commands(build: BuildId, step: HoldStep, request: &HoldRequest, now: UnixMs) -> Result<Vec<PurseCommand>> {
@@ -54,10 +79,7 @@ fn commands(build: BuildId, step: HoldStep, request: &HoldRequest, now: UnixMs) 
         let message = format!("at_ms lies in the future: this node's time is {}", now.0);
         return Err(OpError::new(ErrorKind::Invalid, message));
     }
-    let review = step.review(&request.reason, request.at_ms);
-    let command =
-        |user: &Login| PurseCommand::Review { purse: PurseId::of(build, user), review: review.clone() };
-    Ok(request.users.iter().map(command).collect())
+    Ok(reviews_in(build, &step.review(&request.reason, request.at_ms), &request.users))
 }
 
 #[cfg(test)]
@@ -69,7 +91,8 @@ mod tests {
     #[test]
     fn a_hold_that_could_not_be_stored_shown_or_lifted_is_refused() {
         let user: Login = "ada".parse().expect("a login");
-        let sound = || HoldRequest { reason: "bot".to_owned(), at_ms: UnixMs(5), users: vec![user] };
+        let sound =
+            || HoldRequest { reason: "bot".to_owned(), at_ms: UnixMs(5), users: vec![user], lasting: false };
         let is_taken = |request| commands(BUILD, HoldStep::Hold, &request, UnixMs(5)).is_ok();
         assert!(is_taken(sound()));
         assert!(!is_taken(HoldRequest { reason: "红".repeat(101), ..sound() }));

@@ -1,16 +1,13 @@
 //! Adds entries to the cash book of a build, and says what a second treasurer approves with each.
 //!
-//! Invariant: the way changes only while no mandate exists and nothing is booked as paid by hand, and nothing is booked
-//! as paid by hand once a mandate exists.
-//!
-//! Limit: a first release reads the way just before it writes the mandate. If treasurers approve both a release and
-//! an entry that contradicts it, and run them at the same moment, both can succeed.
+//! Invariant: the book's way changes only while no mandate exists and nothing is booked as paid by hand, and nothing is
+//! booked as paid by hand once a mandate exists.
 
 use access::records;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::deletion::check_kept;
 use admin::security::journal;
-use kvsvr::api::Kv;
+use kvsvr::api::{Compare, Kv};
 use payment::cash::{
     self, CashBook, Entry, Fact, PAID_BY_HAND, REFERENCE_CHARS_MAX, Settlement, Way, way_name,
 };
@@ -36,6 +33,22 @@ pub(crate) async fn begin(kv: &dyn Kv, build: BuildId, way: Way, now: UnixMs) ->
     Ok(())
 }
 
+/// Dates the refund of an event that has had a cash book since its launch. Only the first date counts.
+pub(crate) async fn date_refund(kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<()> {
+    if CashBook::read(kv, build).await?.get(&way_name(0)).is_some() {
+        write(kv, build, &Fact::Refund {}, Vec::new(), now).await?;
+    }
+    Ok(())
+}
+
+/// Notes an export that has succeeded although orders are unwritten. Only an earlier version's can, and its file has them.
+pub(crate) async fn after_export(kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<()> {
+    if let Some(newest) = CashBook::read(kv, build).await?.unwritten_orders(None).last() {
+        write(kv, build, &Fact::UnnumberedFile { at_ms: now.max(*newest) }, Vec::new(), now).await?;
+    }
+    Ok(())
+}
+
 /// Checks a treasurer's entry. Returns `None` if the book has it already.
 pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Option<Booking>> {
     check_kept(kv, build).await?;
@@ -53,8 +66,8 @@ pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Op
             "not all nodes run a version of hongbao with a cash book; upgrade and start them all first";
         return Err(OpError::new(ErrorKind::Refused, message));
     }
-    if fact.is_of_export() {
-        check_exporting(kv, build).await?;
+    if let Some(scope) = fact.scope() {
+        check_granted(kv, build, scope).await?;
         return Ok(Some(Booking { sentence: describe(fact, None), absent: Vec::new() }));
     }
     let event = records::event_of(kv, build).await?;
@@ -69,17 +82,24 @@ pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Op
     Ok(Some(Booking { sentence, absent }))
 }
 
-/// Refuses the entries of an export that two treasurers have not approved.
-async fn check_exporting(kv: &dyn Kv, build: BuildId) -> Result<()> {
+/// Refuses the entries of an export or a lapse that two treasurers have not approved.
+async fn check_granted(kv: &dyn Kv, build: BuildId, scope: Scope) -> Result<()> {
     let mandate = records::get::<Mandate>(kv, &mandate_key(build)).await?;
     let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);
-    if !grants.any(|grant| grant.scope == Scope::Export) {
+    if !grants.any(|grant| grant.scope == scope) {
         return Err(OpError::new(
             ErrorKind::Refused,
-            "no export is approved: repeat `hongbao payout export`",
+            "that step is not approved: repeat `hongbao payout export` or `payout lapse`",
         ));
     }
     Ok(())
+}
+
+/// Returns the conditions under which the way of this book is still in force.
+pub(crate) fn way_unchanged(build: BuildId, book: &CashBook) -> Vec<Compare> {
+    let names = [PAID_BY_HAND.to_owned(), way_name(book.next_way_number())];
+    let absent = names.iter().filter(|name| book.get(name).is_none());
+    absent.map(|name| records::unchanged(cash::prefix(build) + name, None)).collect()
 }
 
 /// Checks an entry against the book, and returns the keys whose absence that relies on.
@@ -89,12 +109,10 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
         Fact::Transferred(settlement) | Fact::TakenBack(settlement) => {
             return check_settlement(settlement).map(|()| Vec::new());
         }
-        Fact::Export { .. } | Fact::BankFile(_) => return Ok(Vec::new()),
+        Fact::Export { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => return Ok(Vec::new()),
+        Fact::Refund {} | Fact::UnnumberedFile { .. } => return refused("only a node makes that entry"),
         _ if has_mandate => {
-            return refused(
-                "hongbao has begun to pay this event, so its way of paying stays; after the deadline, \
-                 `hongbao payout export` pays the rest by file",
-            );
+            return refused("hongbao has begun to pay this event meanwhile: see `hongbao payout status`");
         }
         Fact::Way { .. } if book.paid_by_hand().is_some() => {
             return refused("finance has paid the winners of this event by hand, so nothing is left to pay");
@@ -128,6 +146,8 @@ fn describe(fact: &Fact, before: Option<Way>) -> String {
             format!("pay the winners {way}{before}, on the asker's word that finance has paid none of them")
         }
         Fact::Export { .. } => "begin an export".to_owned(),
+        Fact::Lapse { .. } => "begin a lapse".to_owned(),
+        Fact::Refund {} | Fact::UnnumberedFile { .. } => fact.name(),
         Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),
         Fact::PaidByHand { fen } => format!("book that finance has paid all winners by hand, {fen} yuan"),
         Fact::Transferred(Settlement { sponsor_id, fen, reference }) => {

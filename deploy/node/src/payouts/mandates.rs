@@ -12,11 +12,11 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::money::cash::check_way;
 use admin::money::payout::{PayoutRequest, PayoutStep};
 use admin::money::restored::check_caught_up;
-use admin::security::journal;
+use admin::security::journal::{self, Outcome};
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::cash::{CashBook, Way};
-use payment::payout::mandate::{Mandate, last_open, mandate_key};
+use payment::payout::mandate::{Mandate, Scope, last_open, mandate_key};
 use payment::payout::settings::Backend;
 use payment::payout::store;
 use ticket::edition::Edition;
@@ -24,6 +24,7 @@ use ticket::id::BuildId;
 use world::UnixMs;
 use world::subject::Subject;
 
+use super::cash;
 use super::rules::{Asker, Build, Case, Change};
 use crate::peers::upgraded::{Answers, PURSES};
 
@@ -95,18 +96,33 @@ impl Mandates {
     /// Takes a step, and returns the mandate after it. A step with no effect succeeds at any revision.
     pub async fn take(&self, request: &PayoutRequest, asker: Asker<'_>, now: UnixMs) -> Result<Mandate> {
         let key = mandate_key(request.build);
-        let decide = |seen| async move {
+        let decide = |seen: Option<Versioned<Mandate>>| async move {
+            // Read before the plan, so that a first release loses against an entry that contradicts it.
+            let conditions = match seen {
+                Some(_) => Vec::new(),
+                None => cash::way_unchanged(request.build, &CashBook::read(&*self.kv, request.build).await?),
+            };
             let Plan { revision, effect } = self.plan(seen, request, asker, now).await?;
             let change = match effect {
-                Effect::None(mandate) => return Ok(Update::Keep((mandate, Vec::new()))),
+                Effect::None(mandate) => return Ok(Update::Keep((mandate, Vec::new(), false))),
                 Effect::Change(change) => change,
             };
             if request.revision.is_some_and(|meant| meant != revision.unwrap_or(ABSENT)) {
                 return Err(contended());
             }
-            Ok(Update::write(change.next.clone(), (change.next, change.notes)))
+            Ok(Update::Write {
+                record: change.next.clone(),
+                conditions,
+                outcome: (change.next, change.notes, true),
+            })
         };
-        let (mandate, notes) = records::update(&*self.kv, &key, ATTEMPTS_MAX, decide, contended).await?;
+        let (mandate, notes, is_changed) =
+            records::update(&*self.kv, &key, ATTEMPTS_MAX, decide, contended).await?;
+        // Only the first report ends the grant. A delayed copy may arrive during a later export.
+        let is_exported = matches!(&request.step, PayoutStep::Finish { scope: Scope::Export, end } if end.outcome == Outcome::Done);
+        if is_exported && is_changed {
+            cash::after_export(&*self.kv, request.build, now).await?;
+        }
         journal::note(notes);
         Ok(mandate)
     }
@@ -143,9 +159,12 @@ impl Mandates {
         let is_restored = payment::restored::read(&*self.kv, request.build).await?.is_some();
         let edition = event.as_ref().map_or(Edition::from(request.build), |event| event.edition());
         let build = || self.facts.build(edition);
-        let way = match mandate {
-            Some(mandate) => Some(Way::Through(mandate.terms().backend)),
-            None => self.first_way(request).await?,
+        let way = match (&request.step, mandate) {
+            (PayoutStep::Revise(terms), _) => Some(Way::Through(terms.backend)),
+            (PayoutStep::Adopt(terms) | PayoutStep::CatchUp { terms, .. }, _)
+            | (PayoutStep::Release { terms, .. }, Some(_)) => Some(Way::Through(terms.terms.backend)),
+            (_, Some(mandate)) => Some(Way::Through(mandate.terms().backend)),
+            (_, None) => self.first_way(request).await?,
         };
         // Files need nothing of the cluster, so an event keeps them after the cluster has got another back end.
         let is_by_file = way == Some(Way::Through(Backend::File));
@@ -191,9 +210,9 @@ fn is_allowed_while_behind(step: &PayoutStep, mandate: Option<&Mandate>) -> bool
         PayoutStep::CatchUp { .. } | PayoutStep::Adopt(_) | PayoutStep::Finish { .. } | PayoutStep::Pause => {
             true
         }
-        PayoutStep::Revise(terms) => {
-            mandate.is_some_and(|mandate| mandate.terms().deadline_ms == terms.deadline_ms)
-        }
+        PayoutStep::Revise(terms) => mandate.is_some_and(|mandate| {
+            (mandate.terms().backend, mandate.terms().deadline_ms) == (terms.backend, terms.deadline_ms)
+        }),
         _ => false,
     }
 }

@@ -258,7 +258,8 @@ impl Case<'_> {
 
     fn check_no_payer_sends(&self, verb: &str) -> Result<()> {
         match self.mandate()?.terms().backend {
-            Backend::File => Ok(()),
+            // A revision may be about to bring payers in.
+            Backend::File => self.check_no_grant(|grant| grant.scope == Scope::Revise),
             _ => self.check_deadline_is_over(verb),
         }
     }

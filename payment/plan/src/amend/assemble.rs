@@ -12,6 +12,7 @@ use ticket::money::{self, Fen};
 use ticket::succession;
 use ticket::user_limits::PeriodLimits;
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
 use super::base::Base;
 use super::census::{LotId, lot_of};
@@ -100,7 +101,9 @@ pub(super) fn manifest(
 
 /// Settles what each batch is funded with, and records what the new edition changes.
 fn with_changes(mut manifest: Manifest, old: &Manifest, rows: &[BatchEntry]) -> Manifest {
-    use_spare_money(&mut manifest, old, rows);
+    if !armed(Mutant::DepositPerRow) {
+        use_spare_money(&mut manifest, old, rows);
+    }
     let changes = succession::changes(old, &manifest);
     manifest.amendments.last_mut().expect("it was just added").changes = changes;
     manifest.format = manifest.oldest_format();

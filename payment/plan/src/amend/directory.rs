@@ -22,7 +22,7 @@ use crate::inputs::Plan;
 use crate::verify::{EARLIER_FILES, earlier_dir};
 
 /// Files and folders that an edition inherits, if they exist.
-const INHERITED: [&str; 6] = ["begun", "earlier", "journals", "keys", "payout.json", "payouts"];
+const INHERITED: [&str; 7] = ["begun", "earlier", "journals", "keys", "language", "payout.json", "payouts"];
 
 pub(super) fn finish(base: &Base, plan: &Plan, manifest: &Manifest, dir: &Path) -> Result<(), BuildError> {
     let failed = |source| BuildError::write(dir, source);

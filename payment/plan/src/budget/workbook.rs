@@ -2,6 +2,7 @@
 
 use sheet::error::{Fault, Place, ReadError, quoted};
 use sheet::workbook::Workbook;
+use world::text::Language;
 
 use super::findings::Findings;
 use super::form::{self, Shape};
@@ -39,6 +40,14 @@ pub(super) fn read(bytes: &[u8], findings: &mut Findings) -> Result<Sheet, ReadE
     let sheet = whole(&mut workbook, name)?;
     findings.sheet = Some(name.to_owned());
     Ok(sheet)
+}
+
+/// Returns the language of the budget's header; `None` unless these bytes are a workbook with a budget.
+pub(crate) fn language(bytes: &[u8]) -> Option<Language> {
+    let mut workbook = Workbook::open(bytes, UNPACKED_BYTES_MAX).ok()?;
+    let tabs = tabs(&mut workbook).ok()?;
+    let top = levels::joined(rows(&mut workbook, choose(&tabs).ok()?, TITLE_ROWS_MAX + 1).ok()?);
+    Some(if header::is_chinese(&top) { Language::Chinese } else { Language::English })
 }
 
 pub(super) fn whole(workbook: &mut Workbook<'_>, name: &str) -> Result<Sheet, ReadError> {

@@ -404,7 +404,9 @@ impl Rehearsal<'_> {
         if !order.by_file {
             self.check_payers_are_done()?;
         }
-        let is_waiting = self.purse.note_kind().is_some_and(NoteKind::is_with_back_end);
+        // Once the rest is paid by file, no payer will ask again.
+        let has_payers = self.mandated.terms().backend != Backend::File;
+        let is_waiting = has_payers && self.purse.note_kind().is_some_and(NoteKind::is_with_back_end);
         if is_waiting && entry.state == OrderState::Refused && !armed(Mutant::RefuseWaiting) {
             return Err(Problem::Waiting);
         }
@@ -412,7 +414,10 @@ impl Rehearsal<'_> {
         let now = self.mandated.now;
         // With a date before the restore, the order would look as if catching up had got an answer about it.
         let paid_ms = entry.paid_ms.filter(|_| !self.mandated.may_lack_payments(&self.purse));
-        let at = paid_ms.map_or(now, |at| at.max(order.made_ms).min(now));
+        // Ledger and tax of a past month never change.
+        let at =
+            paid_ms.map(|at| at.max(order.made_ms).min(now)).filter(|at| self.mandated.month_began <= *at);
+        let at = at.unwrap_or(now);
         self.purse.orders[usize::from(entry.id.number)].state = entry.state;
         self.commands.push(PurseCommand::Conclude { id: entry.id, conclusion, at });
         Ok(())
@@ -450,7 +455,7 @@ impl Rehearsal<'_> {
             concluded_ms,
             conclusion,
             at,
-            keeps_history: true,
+            keeps_history: !armed(Mutant::ReturnOverwrites),
         });
         Ok(())
     }

@@ -94,6 +94,8 @@ pub struct MandatedPurses<'a> {
     pub(super) mandate: Mandate,
     /// The time at which the step began. Its orders are made at this time.
     pub(super) now: UnixMs,
+    /// No result is booked with an earlier date.
+    pub(super) month_began: UnixMs,
     pub(super) restored: Option<Restored>,
     key: VerifyingKey,
 }
@@ -111,7 +113,13 @@ impl<'a> MandatedPurses<'a> {
             return Err(FileError::TermsNotSigned(build));
         }
         let restored = restored::read(kv, build).await?;
-        Ok(MandatedPurses { kv, mandate, now, restored, key })
+        Ok(MandatedPurses { kv, mandate, now, month_began: UnixMs(0), restored, key })
+    }
+
+    /// Books a result from before `month_began` with today's date.
+    #[must_use]
+    pub fn in_month(self, month_began: UnixMs) -> MandatedPurses<'a> {
+        MandatedPurses { month_began, ..self }
     }
 
     pub fn terms(&self) -> &Terms {

@@ -6,7 +6,8 @@
 //! ```
 //! The two forms are signed in different domains, so nobody can remove a rider.
 //!
-//! Invariant: a revision changes only the deadline, which never moves earlier, and the identities.
+//! Invariant: a revision changes the identities, moves the deadline later, or replaces the back end. One of the two back
+//! ends is then `file`.
 
 use bytes::BufMut;
 use serde::{Deserialize, Serialize};
@@ -81,11 +82,18 @@ impl Terms {
         let Some(rider) = &self.rider else { return false };
         let keeps_the_rest = self.build == older.build
             && self.event == older.event
-            && self.backend == older.backend
             && self.title() == older.title()
-            && older.rider.as_ref().is_none_or(|older| older.latest_ms == rider.latest_ms);
-        let is_in_range = (older.deadline_ms..=rider.latest_ms).contains(&self.deadline_ms);
-        keeps_the_rest && is_in_range && rider.revision > older.revision()
+            && self.deadline_ms <= rider.latest_ms;
+        let keeps_latest = older.rider.as_ref().is_none_or(|older| older.latest_ms == rider.latest_ms);
+        let is_allowed = if self.backend == older.backend && keeps_latest {
+            older.deadline_ms <= self.deadline_ms
+        } else {
+            let has_file =
+                self.backend != older.backend && [self.backend, older.backend].contains(&Backend::File);
+            // A revision in between may have named it.
+            has_file || rider.revision > older.revision().saturating_add(1)
+        };
+        keeps_the_rest && is_allowed && rider.revision > older.revision()
     }
 
     /// Checks that a caller's settings lead to the pinned back end. Another one would pay every id again.
@@ -200,16 +208,19 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_changes_nothing_else() {
+    fn a_revision_changes_nothing_else_except_to_pay_by_file() {
         let older = terms(5, Some(Rider { revision: 0, ..rider() }));
         for newer in [
             terms(6, Some(Rider { revision: 0, ..rider() })),
             terms(6, Some(Rider { title: "Gala".to_owned(), ..rider() })),
             terms(6, Some(Rider { latest_ms: UnixMs(10), ..rider() })),
-            Terms { backend: Backend::File, ..terms(6, Some(rider())) },
+            Terms { backend: Backend::Wechat, ..terms(6, Some(rider())) },
         ] {
             assert!(!newer.supersedes(&older), "{newer:?}");
         }
+        assert!(Terms { backend: Backend::File, ..terms(5, Some(rider())) }.supersedes(&older));
+        let after_file = terms(5, Some(Rider { revision: rider().revision + 1, ..rider() }));
+        assert!(Terms { backend: Backend::Wechat, ..after_file }.supersedes(&older));
     }
 
     #[test]

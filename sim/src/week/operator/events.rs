@@ -32,7 +32,7 @@ use crate::host::operator::amender::plan_amended;
 use crate::schedule::{Change, list};
 use crate::week::outside::now;
 
-const ARCHIVE: &str = "event.archive";
+pub(super) const ARCHIVE: &str = "event.archive";
 const CHANGES_PER_AMENDMENT: u32 = 3;
 
 impl Operator {
@@ -49,7 +49,7 @@ impl Operator {
         let knobs = self.next_knobs();
         let minted = Minted::mint(self.chance.random(), &knobs, &[])?;
         write_tree(&self.disk, &backup(number), &minted.build);
-        let (dir, _) = self.launch(number, true).await?;
+        let (dir, _) = self.launch(number, self.backend().is_some()).await?;
         self.push(&dir).await?;
 
         let build = dir.manifest.build;
@@ -62,6 +62,8 @@ impl Operator {
             has_lost_directory: false,
             apps,
             answers: Vec::new(),
+            backend: self.backend(),
+            archive: None,
         });
         let seen = SeenEvent {
             build,
@@ -69,9 +71,12 @@ impl Operator {
             told: BTreeMap::new(),
             first_lapse_ms: None,
             outcome: None,
+            cash: Default::default(),
         };
         self.outside().history.events.push(seen);
         self.note_funding(number);
+        self.pay_in(number);
+        self.expect_lasting_holds(number);
         Ok(Some(format!("event {number} has build {build}")))
     }
 
@@ -118,19 +123,22 @@ impl Operator {
         .await
     }
 
-    pub(super) async fn amend(&mut self, number: usize) -> Done {
+    pub(super) async fn amend(&mut self, number: usize, moves_rows: bool) -> Done {
         if self.events[number].phase != Phase::Open {
             return Ok(None);
         }
         let (base, mut terms) = self.events[number].editions.last().cloned().expect("an event has a plan");
         let drawn = (0..CHANGES_PER_AMENDMENT).filter_map(|_| Change::ALL.choose(&mut self.chance).copied());
-        let changes: Vec<Change> = drawn.collect();
+        let changes: Vec<Change> = if moves_rows { Vec::new() } else { drawn.collect() };
         let carries_over = changes.contains(&Change::CarryOver);
         let progress =
             self.command(async |connected| amend::progress(connected, &base, carries_over).await).await?;
         let begun = base.manifest.slots.len() - progress.open.len();
-        let said: Vec<String> =
+        let mut said: Vec<String> =
             changes.iter().filter_map(|change| terms.change(*change, begun, &mut self.chance)).collect();
+        if moves_rows {
+            said.extend(terms.move_to_new_row(&mut self.chance));
+        }
         let path = folder(number).join(format!("amended-{}", time::elapsed_ms()));
         let seed = Seed::from_number(self.chance.random());
         let dir = plan_amended(&self.disk, &base, &terms, progress, seed, &path)?;
@@ -139,6 +147,7 @@ impl Operator {
         self.push(&dir).await?;
         self.events[number].editions.push((dir, terms));
         self.note_funding(number);
+        self.pay_in(number);
         Ok(Some(list(&said)))
     }
 
@@ -147,6 +156,7 @@ impl Operator {
             return Ok(None);
         }
         self.take_back(self.dir(number)).await?;
+        self.return_undone_deposits(number);
         self.events[number].editions.pop();
         self.push(self.dir(number)).await?;
         self.note_funding(number);
@@ -201,6 +211,14 @@ impl Operator {
             return not_yet(format!("all purses are settled, but {}", wait.summary("")));
         }
 
+        let refunded = self.note_outcome(number).await?;
+        self.events[number].phase = Phase::Finished;
+        Ok(Some(format!("event {number}: {refunded} fen are refunded")))
+    }
+
+    /// Records what the commands show of a refunded event, and returns its refund.
+    pub(super) async fn note_outcome(&self, number: usize) -> Result<u64> {
+        let treasury = self.treasury(self.dir(number))?;
         let statement = self.command(async |_| treasury.money().statement().await).await?;
         let mut outcome =
             EventOutcome { refunded: statement.total.refunded.fen.get(), purses: BTreeMap::new() };
@@ -210,10 +228,8 @@ impl Operator {
             let unpaid = sums.owed.get() + sums.sending.get() + sums.lapsed.get();
             outcome.purses.insert(purse.release.login, ShownPurse { packets, paid: sums.paid.get(), unpaid });
         }
-        let words = format!("event {number}: {} fen are refunded", outcome.refunded);
         self.seen(number).outcome = Some(outcome);
-        self.events[number].phase = Phase::Finished;
-        Ok(Some(words))
+        Ok(statement.total.refunded.fen.get())
     }
 
     /// Runs `event finish`. Returns the payouts that it waits for, if any.

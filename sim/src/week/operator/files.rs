@@ -35,7 +35,7 @@ pub struct BankAnswer {
     /// The place of an entry is its id.
     entries: Vec<Entry<OrderId>>,
     /// True if it changes an earlier answer.
-    is_correction: bool,
+    pub is_correction: bool,
 }
 
 fn entry(id: OrderId, state: OrderState, amount: Fen) -> Entry<OrderId> {
@@ -93,7 +93,7 @@ async fn pass(deadline: UnixMs) {
 
 impl Operator {
     /// Runs a command about an event's purses. Returns the default if nothing was released.
-    async fn in_session<T: Default>(
+    pub(super) async fn in_session<T: Default>(
         &self,
         number: usize,
         step: impl AsyncFn(&PayoutSession<'_>) -> Result<T>,
@@ -132,15 +132,20 @@ impl Operator {
             Ok(lines)
         });
         let lines = exported.await?;
+        Ok(self.give_to_bank(number, &lines))
+    }
+
+    /// Has the bank carry out the lines of a file, and keeps its answer.
+    pub(super) fn give_to_bank(&mut self, number: usize, lines: &[Listed]) -> Option<String> {
         let answer =
             |line: &Listed| self.outside().pay_line(line).map(|state| entry(line.id, state, line.amount));
         let entries: Vec<Entry<OrderId>> = lines.iter().filter_map(answer).collect();
         if entries.is_empty() {
-            return Ok(None);
+            return None;
         }
         let words = format!("{} orders of event {number}", entries.len());
         self.events[number].answers.push(BankAnswer { entries, is_correction: false });
-        Ok(Some(words))
+        Some(words)
     }
 
     pub(super) async fn import(&mut self, number: usize) -> Done {
@@ -174,8 +179,8 @@ impl Operator {
     pub(super) fn return_payment(&mut self, number: usize) -> Option<String> {
         let tag = self.dir(number).manifest.build.tag();
         let mut outside = self.shared.outside.lock();
-        let kept =
-            outside.history.payments.iter_mut().filter(|paid| paid.id.purse.tag == tag && !paid.is_returned);
+        let payments = outside.history.payments.iter_mut().filter(|paid| paid.by != PaidBy::Hand);
+        let kept = payments.filter(|paid| paid.id.purse.tag == tag && !paid.is_returned);
         let payment = kept.choose(&mut self.chance)?;
         payment.is_returned = true;
         let entries = vec![entry(payment.id, OrderState::Refused, Fen::new(payment.fen))];
@@ -201,6 +206,9 @@ impl Operator {
         let lapsed = self
             .in_session(number, async |session| session.lapse(&session.plan_lapse().await?).await)
             .await?;
+        // A killed attempt may have done the work.
+        let (held, _) = self.held_and_free(number);
+        self.seen(number).cash.held_at_lapse.extend(held);
         if lapsed.count == 0 {
             return Ok(None);
         }
@@ -258,8 +266,17 @@ impl Operator {
         Ok(purses)
     }
 
+    /// Books as refused the orders of held users that no file has taken to the bank.
+    pub(super) async fn book_withheld_orders(&self, number: usize) -> Result<()> {
+        let purses = self.purses(number).await?;
+        let open = purses.iter().filter(|purse| purse.hold.is_some()).filter_map(Purse::open_order);
+        let withheld = open.filter(|(id, order)| order.by_file && !self.outside().filed.contains(id));
+        let entries = withheld.map(|(id, order)| entry(id, OrderState::Refused, order.amount)).collect();
+        self.book(number, &BankAnswer { entries, is_correction: false }).await.map(drop)
+    }
+
     /// Looks up at the wallet the orders that payers have left open, and imports the results.
-    async fn book_open_orders(&self, number: usize) -> Result<()> {
+    pub(super) async fn book_open_orders(&self, number: usize) -> Result<()> {
         let purses = self.purses(number).await?;
         let open = purses.iter().filter_map(Purse::open_order).filter(|(_, order)| !order.by_file);
         let entries = open.map(|(id, order)| match self.outside().look_up(PaidBy::Wallet, id) {

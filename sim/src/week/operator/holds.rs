@@ -33,7 +33,7 @@ impl Operator {
     }
 
     /// Returns the users who may be held, and the others.
-    fn held_and_free(&self, number: usize) -> (Vec<Login>, Vec<Login>) {
+    pub(super) fn held_and_free(&self, number: usize) -> (Vec<Login>, Vec<Login>) {
         let build = self.dir(number).manifest.build;
         self.all_users().into_iter().partition(|user| self.outside().history.may_be_held(build, user))
     }
@@ -55,30 +55,64 @@ impl Operator {
         .await
     }
 
-    /// Changes the records of the holds of these users that are not lifted.
+    /// Changes the records of the holds of these users that are not lifted: in one event or, if they last, in all.
     fn record_holds(&self, number: usize, users: &[Login], change: impl Fn(&mut SeenHold)) {
         let build = self.dir(number).manifest.build;
         for hold in &mut self.outside().history.holds {
-            if hold.build == build && users.contains(&hold.user) && !hold.is_lifted {
+            let applies = hold.build == build || self.lasting_holds.contains(&hold.user);
+            if applies && users.contains(&hold.user) && !hold.is_lifted {
                 change(hold);
             }
         }
     }
 
     pub(super) async fn hold(&mut self, number: usize) -> Done {
-        if self.events[number].phase >= Phase::Finished {
+        if !self.can_hold(number) {
             return Ok(None);
         }
         let users = self.half_of(self.all_users());
-        self.hold_users(number, &users).await?;
+        self.hold_users(number, HoldStep::Hold, &users).await?;
         Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }
 
-    async fn hold_users(&self, number: usize, users: &[Login]) -> Result<()> {
+    fn can_hold(&self, number: usize) -> bool {
+        self.events[number].phase < Phase::Finished && self.events[number].backend.is_some()
+    }
+
+    pub(super) async fn hold_lasting(&mut self, number: usize) -> Done {
+        if !self.can_hold(number) {
+            return Ok(None);
+        }
+        let users = self.half_of(self.all_users());
+        self.lasting_holds.extend(&users);
+        self.hold_users(number, HoldStep::HoldLasting, &users).await?;
+        Ok(Some(format!("users {}", schedule::list(&users))))
+    }
+
+    /// Records that the lasting holds apply to a new event.
+    pub(super) fn expect_lasting_holds(&self, number: usize) {
+        let first = self.outside().history.holds.len();
+        self.attempt_holds(number, &Vec::from_iter(self.lasting_holds.iter().copied()));
+        self.bar_payments(first);
+    }
+
+    async fn hold_users(&self, number: usize, step: HoldStep, users: &[Login]) -> Result<()> {
+        let first = self.outside().history.holds.len();
+        let applies =
+            |other: &usize| *other == number || (step == HoldStep::HoldLasting && self.can_hold(*other));
+        for other in (0..self.events.len()).filter(applies) {
+            self.attempt_holds(other, users);
+        }
+        self.review(number, step, users).await?;
+        tokio::time::sleep(LANDED_WITHIN).await;
+        self.bar_payments(first);
+        Ok(())
+    }
+
+    /// Records holds before their command, because one that fails may have held the users too.
+    fn attempt_holds(&self, number: usize, users: &[Login]) {
         let build = self.dir(number).manifest.build;
         let filed = self.outside().filed.clone();
-        let first = self.outside().history.holds.len();
-        // A command that fails may have held them too.
         let attempted = |user: &Login| SeenHold {
             build,
             user: *user,
@@ -87,12 +121,13 @@ impl Operator {
             is_lifted: false,
         };
         self.outside().history.holds.extend(users.iter().map(attempted));
-        self.review(number, HoldStep::Hold, users).await?;
-        tokio::time::sleep(LANDED_WITHIN).await;
+    }
+
+    /// Records that the holds from the `first` on are in force.
+    fn bar_payments(&self, first: usize) {
         for hold in &mut self.outside().history.holds[first..] {
             hold.barred_ms = time::elapsed_ms()..u64::MAX;
         }
-        Ok(())
     }
 
     pub(super) async fn unhold(&mut self, number: usize) -> Done {
@@ -106,6 +141,7 @@ impl Operator {
         });
         self.review(number, HoldStep::Lift, &users).await?;
         self.record_holds(number, &users, |hold| hold.is_lifted = true);
+        self.lasting_holds.retain(|user| !users.contains(user));
         self.watch_payments(number).await?;
         Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }
@@ -121,7 +157,7 @@ impl Operator {
     }
 
     pub(super) async fn follow_delayed(&mut self, number: usize) -> Done {
-        let can_follow = self.events[number].phase == Phase::Open && !self.events[number].has_short_deadline;
+        let can_follow = self.can_follow(number);
         let Some(visit) = self.next_visit(ALL_RELEASED_PERCENT).filter(|_| can_follow) else {
             return Ok(None);
         };
@@ -152,7 +188,7 @@ impl Operator {
         let apps = self.shake_all(number).await;
         let last_open = now();
         let new = &told() - &earlier;
-        self.hold_users(number, suspects).await?;
+        self.hold_users(number, HoldStep::Hold, suspects).await?;
 
         skip_to(first_open.plus(DELAY - CHECKED_BEFORE)).await;
         tokio::time::sleep(FOLLOWED_FOR).await;

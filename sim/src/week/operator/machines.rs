@@ -36,7 +36,8 @@ use crate::week::{Power, spare_node};
 
 /// The cluster's own token.
 const ADMIN: &str = "admin";
-const TOKEN_DAYS: u32 = 90;
+/// An operator who is late again and again needs months.
+const TOKEN_DAYS: u32 = 365;
 /// Fewer than an event lasts.
 const DEADLINE_DAYS: u32 = 2;
 /// The fewest with which a launch is allowed, because the daily limit spreads the largest packet over three days.
@@ -50,6 +51,7 @@ impl Operator {
     /// Writes `cluster.toml` and the secrets, starts the nodes, and appoints the treasurers.
     pub(super) async fn set_up(&mut self, steps: &[Step]) -> Result<()> {
         self.configure_payouts(steps);
+        self.outside().history.is_advised = steps.contains(&Step::Advised);
         self.cluster.treasurers = 2;
         self.cluster.admin_token_file = Some(token_file(ADMIN));
         let token = |person: &str| (token_file(person), person.as_bytes().to_vec());
@@ -96,20 +98,45 @@ impl Operator {
     }
 
     fn configure_payouts(&mut self, steps: &[Step]) {
-        let mut settings = self.cluster.payout.take().expect("a simulated cluster has a wallet");
-        let mut deadline_days = DEADLINE_DAYS;
-        if steps.contains(&Step::ByFile) {
-            settings = Settings::new(Backend::File);
-            for node in &mut self.cluster.nodes {
-                node.roles.remove(&NodeRole::Payer);
-            }
-        } else if steps.contains(&Step::Limits) {
-            settings.daily_limit_fen = Some(Fen::new(LIMITS.total));
-            settings.user_daily_limit_fen = Some(Fen::new(LIMITS.user));
-            self.outside().history.limits = Some(LIMITS);
-            deadline_days = DEADLINE_DAYS_WITH_LIMITS;
+        self.wallet.deadline_days = Some(DEADLINE_DAYS);
+        if steps.contains(&Step::ByHand) {
+            return self.use_back_end(None);
         }
-        self.cluster.payout = Some(Settings { deadline_days: Some(deadline_days), ..settings });
+        if steps.contains(&Step::ByFile) {
+            return self.use_back_end(Some(Backend::File));
+        }
+        if steps.contains(&Step::Limits) {
+            self.wallet.daily_limit_fen = Some(Fen::new(LIMITS.total));
+            self.wallet.user_daily_limit_fen = Some(Fen::new(LIMITS.user));
+            self.wallet.deadline_days = Some(DEADLINE_DAYS_WITH_LIMITS);
+            self.outside().history.limits = Some(LIMITS);
+        }
+        self.use_back_end(Some(Backend::Wallet));
+    }
+
+    /// Writes a back end into `cluster.toml`, with the payers that it needs.
+    fn use_back_end(&mut self, backend: Option<Backend>) {
+        self.cluster.payout = backend.map(|backend| match backend {
+            Backend::File => Settings { deadline_days: Some(DEADLINE_DAYS), ..Settings::new(Backend::File) },
+            _ => self.wallet.clone(),
+        });
+        for node in &mut self.cluster.nodes {
+            node.roles.remove(&NodeRole::Payer);
+            let pays =
+                backend == Some(Backend::Wallet) && self.knobs.roles(node.id).contains(&NodeRole::Payer);
+            node.roles.extend(pays.then_some(NodeRole::Payer));
+        }
+    }
+
+    pub(super) async fn switch_back_end(&mut self) -> Done {
+        let next = if self.backend() == Some(Backend::Wallet) { Backend::File } else { Backend::Wallet };
+        self.use_back_end(Some(next));
+        self.restart(&self.cluster).await?;
+        self.push_kept().await?;
+        for event in &mut self.events {
+            event.archive = None;
+        }
+        Ok(Some(next.to_string()))
     }
 
     pub(super) fn nodes(&self) -> Vec<NodeId> {

@@ -96,6 +96,9 @@ impl Operator {
     }
 
     pub(super) async fn release(&self, number: usize, deadline: Option<UnixMs>) -> Done {
+        if !self.is_paid_by_cluster(number) {
+            return Ok(None);
+        }
         let treasury = self.treasury(self.dir(number))?;
         let report = self.reconcile(&treasury).await?;
         let options = ReleaseOptions {
@@ -119,8 +122,13 @@ impl Operator {
         self.release(number, Some(now().plus(HOUR))).await
     }
 
+    pub(super) fn can_follow(&self, number: usize) -> bool {
+        let event = &self.events[number];
+        event.phase == Phase::Open && !event.has_short_deadline && self.is_paid_by_cluster(number)
+    }
+
     pub(super) async fn follow(&mut self, number: usize) -> Done {
-        let can_follow = self.events[number].phase == Phase::Open && !self.events[number].has_short_deadline;
+        let can_follow = self.can_follow(number);
         let Some(visit) = self.next_visit(ALL_RELEASED_PERCENT).filter(|_| can_follow) else {
             return Ok(None);
         };
@@ -218,7 +226,9 @@ impl Operator {
         let is_running = event.phase == Phase::Open && has_slots && !event.has_short_deadline;
         let is_in_time =
             is_running || now().plus(Duration::from_millis(PAID_WITHIN_MS)) < mandate.terms().deadline_ms;
-        Ok(is_in_time && mandate.paused.is_none() && mandate.terms().backend != Backend::File)
+        let has_payers =
+            mandate.terms().backend == Backend::Wallet && self.backend() == Some(Backend::Wallet);
+        Ok(is_in_time && mandate.paused.is_none() && has_payers)
     }
 
     async fn set_paused(&self, number: usize, is_paused: bool) -> Done {

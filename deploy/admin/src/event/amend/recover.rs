@@ -34,7 +34,7 @@ use crate::event::distribute::BuildDir;
 /// File that marks an unfinished directory. It holds the digest of the manifest to come.
 const UNFINISHED: &str = "recovering";
 /// The entries that every edition shares, if the backup has them.
-const SHARED: [&str; 6] = ["begun", "instant.bin", "journals", "keys", "payout.json", "payouts"];
+const SHARED: [&str; 7] = ["begun", "instant.bin", "journals", "keys", "language", "payout.json", "payouts"];
 /// Size of the largest manifest, backup or ticket file.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 

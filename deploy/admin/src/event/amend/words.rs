@@ -40,6 +40,16 @@ pub fn deposit(deposit: &Deposit) -> String {
     format!("sponsor {sponsor_id} ({sponsor}) deposits {amount_fen} yuan for batch {batch}")
 }
 
+/// Says what becomes of a deposit if its amendment is taken back.
+pub fn undone_deposit(deposit: &Deposit) -> String {
+    let Deposit { sponsor, amount_fen, .. } = deposit;
+    let sponsor_id = deposit.sponsor_label();
+    format!(
+        "the deposit of {amount_fen} yuan by sponsor {sponsor_id} ({sponsor}) leaves the books and every statement: if \
+         it has arrived, finance returns it, or keeps it for the next amendment"
+    )
+}
+
 /// Describes a move between two batches of this manifest.
 pub fn moved(moved: &Move, manifest: &Manifest, language: Language) -> String {
     let Move { sponsor_id, from, to, amount_fen } = *moved;
@@ -78,6 +88,7 @@ pub fn request_lines(manifest: &Manifest, undo: bool, reason: &str) -> Vec<Strin
         let reason = if reason.trim().is_empty() { "none was given" } else { reason };
         first.insert(0, format!("reason for taking from users: {reason}"));
     }
+    first.extend(changes.deposits.iter().filter(|_| undo).map(undone_deposit));
     lines_after(first, changes, &manifest.timezone)
 }
 

@@ -9,12 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use kvsvr::api::Kv;
 use payment::cash::{BankFile, CashBook, Fact};
 use payment::payout::file::export::Listed;
 use payment::payout::file::signature;
 use payment::payout::mandate::Scope;
-use payment::payout::store;
+use payment::payout::purse::Purse;
+use payment::payout::store::{self, Purses};
 use ticket::digest::Digest;
+use ticket::id::BuildId;
 use ticket::money::Tally;
 use ticket::sign::SigningKey;
 use world::UnixMs;
@@ -24,6 +27,7 @@ use super::{PayoutStep, seal};
 use crate::advice::Command;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
+use crate::money::release::store_error;
 use crate::security::people::MoneyStep;
 
 const FOLDER: &str = "bank-files";
@@ -75,6 +79,35 @@ fn find(build: &BuildDir, file: BankFile) -> Result<PathBuf> {
         build.path.join(FOLDER).display()
     );
     Err(OpError::new(ErrorKind::NotFound, message))
+}
+
+/// Returns true if a failed export has left orders that no bank has got, and that an export would list.
+pub(crate) async fn has_unsent_orders(
+    kv: &dyn Kv,
+    build: BuildId,
+    directory: Option<&BuildDir>,
+) -> Result<bool> {
+    let book = CashBook::read(kv, build).await?;
+    let restored_ms = payment::restored::read(kv, build).await?.map(|restored| restored.restored_ms);
+    let unwritten = book.unwritten_orders(restored_ms);
+    let is_undelivered =
+        |file: &BankFile| directory.is_some_and(|dir| dir.disk.exists(&undelivered_mark(dir, file.digest)));
+    let undelivered = book.bank_files().last().filter(is_undelivered);
+    if unwritten.is_empty() && undelivered.is_none() {
+        return Ok(false);
+    }
+    let is_unsent = |made_ms: UnixMs| {
+        unwritten.contains(&made_ms)
+            || undelivered.is_some_and(|file| (file.made_ms[0]..=file.made_ms[1]).contains(&made_ms))
+    };
+    let mut purses = Purses::new(kv, build);
+    while let Some(page) = purses.next_page().await.map_err(store_error)? {
+        let mut open = page.iter().filter(|purse| purse.hold.is_none()).filter_map(Purse::open_order);
+        if open.any(|(_, order)| order.by_file && is_unsent(order.made_ms)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl PayoutSession<'_> {
@@ -169,6 +202,10 @@ impl PayoutSession<'_> {
                  file for your records",
                 kept.display()
             );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        if !self.is_undelivered(file) && !book.unwritten_orders(self.purses.restored_ms()).is_empty() {
+            let message = "a later export has failed: repeat that one first, without --again";
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         if kept.extension() != out.extension() {

@@ -14,6 +14,8 @@ use kvsvr::api::Kv;
 use payment::cash::{CashBook, Way};
 use payment::payout::file::LeftOut;
 use payment::payout::id::PurseId;
+use payment::payout::lasting;
+use payment::payout::log::Reviews;
 use payment::payout::purse::Purse;
 use payment::payout::purse::hold::{Hold, REASON_BYTES_MAX, Review};
 use payment::payout::store;
@@ -52,18 +54,23 @@ pub struct HoldRequest {
     /// Time of the decision. A user for whom the books have a later one is left alone.
     pub at_ms: UnixMs,
     pub users: Vec<Login>,
+    /// True for a hold that also applies to every other build, until it is lifted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lasting: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldStep {
     Hold,
+    /// Holds users in every event, also in later ones.
+    HoldLasting,
     Lift,
 }
 
 impl HoldStep {
     pub fn review(self, reason: &str, at_ms: UnixMs) -> Review {
         match self {
-            HoldStep::Hold => Review::Held(Hold { reason: reason.to_owned(), at_ms }),
+            HoldStep::Hold | HoldStep::HoldLasting => Review::Held(Hold { reason: reason.to_owned(), at_ms }),
             HoldStep::Lift => Review::Lifted(at_ms),
         }
     }
@@ -122,6 +129,16 @@ pub fn check_reason(reason: &str) -> Result<()> {
     Ok(())
 }
 
+/// Refuses lasting holds for more users than an activation can copy.
+pub fn check_lasting_users(users: usize) -> Result<()> {
+    ErrorKind::Invalid.unless(users <= lasting::USERS_MAX, || {
+        format!(
+            "{users} users would have a lasting hold, and at most {} can: hold these in each event, without --lasting",
+            lasting::USERS_MAX
+        )
+    })
+}
+
 /// Checks that a build has books in this cluster. A hold in any other would only seem to stop payments.
 pub async fn check_build(kv: &dyn Kv, build: BuildId) -> Result<()> {
     deletion::check_kept(kv, build).await?;
@@ -157,9 +174,13 @@ impl Holds<'_> {
         users.iter().map(|user| PurseId::of(self.id(), user)).collect()
     }
 
-    async fn check(&self) -> Result<()> {
+    async fn check(&self, step: HoldStep) -> Result<()> {
         let configured = self.connected.cluster.payout.as_ref().map(|settings| settings.backend);
-        if CashBook::read(self.kv, self.id()).await?.way().unwrap_or(Way::of(configured)) == Way::ByHand {
+        let way = CashBook::read(self.kv, self.id()).await?.way().unwrap_or(Way::of(configured));
+        // Lasting holds also concern other events.
+        let may_last = step == HoldStep::HoldLasting
+            || (step == HoldStep::Lift && !lasting::read_all(self.kv).await?.is_empty());
+        if way == Way::ByHand && !may_last {
             let message = "this event was launched without a table [payout], so hongbao pays nobody and a hold \
                            would stop nothing: leave these users out where you pay";
             return Err(OpError::new(ErrorKind::Invalid, message));
@@ -168,8 +189,8 @@ impl Holds<'_> {
     }
 
     /// Reads where the money of these distinct users is. It changes nothing.
-    pub async fn plan(&self, users: &[Login]) -> Result<HoldReport> {
-        self.check().await?;
+    pub async fn plan(&self, step: HoldStep, users: &[Login]) -> Result<HoldReport> {
+        self.check(step).await?;
         let mut report = HoldReport::default();
         for some in users.chunks(USERS_PER_REQUEST) {
             let ids = self.purse_ids(some);
@@ -242,7 +263,10 @@ impl Holds<'_> {
     ) -> BoxFuture<'a, Result<HoldReport>> {
         Box::pin(async move {
             check_reason(reason)?;
-            self.check().await?;
+            if step == HoldStep::HoldLasting {
+                check_lasting_users(users.len())?;
+            }
+            self.check(step).await?;
             let now = payout::report(self.connected).await?.now_ms;
             let mut report = HoldReport::default();
             for some in users.chunks(USERS_PER_REQUEST) {
@@ -271,10 +295,12 @@ impl Holds<'_> {
         if step == HoldStep::Lift {
             self.count_money(&ids, report).await?;
         }
-        self.send(&review, users, reason).await?;
-        let kept = self.build.payout_log().keep_reviews(&review, users);
+        let is_lasting = step == HoldStep::HoldLasting;
+        self.send(&review, users, reason, is_lasting).await?;
+        let kept =
+            self.build.payout_log().keep_reviews(Reviews { review, users: users.to_vec(), is_lasting });
         kept.context(ErrorKind::Other, "the books have this step, but the build directory lacks it")?;
-        if step == HoldStep::Hold {
+        if step != HoldStep::Lift {
             self.count_money(&ids, report).await?;
         }
         Ok(())
@@ -294,10 +320,11 @@ impl Holds<'_> {
         Ok(())
     }
 
-    async fn send(&self, review: &Review, users: &[Login], reason: &str) -> Result<()> {
+    async fn send(&self, review: &Review, users: &[Login], reason: &str, lasting: bool) -> Result<()> {
         let below = if review.hold().is_some() { "" } else { "/lift" };
         let path = format!("/v1/builds/{}/holds{below}", self.id());
-        let request = HoldRequest { reason: reason.to_owned(), at_ms: review.at(), users: users.to_vec() };
+        let request =
+            HoldRequest { reason: reason.to_owned(), at_ms: review.at(), users: users.to_vec(), lasting };
         let work = WORK_PER_USER.saturating_mul(u32::try_from(users.len()).unwrap_or(u32::MAX));
         let answer: Result<()> =
             self.connected.call_any_for(work, Method::POST, &path, json_body(&request)?).await;
@@ -313,17 +340,19 @@ impl Holds<'_> {
         let log = self.build.payout_log();
         let mut replayed = Replayed::default();
         for entry in log.reviews().map_err(RecoverError::from)? {
-            let (review, users) = entry.map_err(RecoverError::from)?;
+            let Reviews { review, users, is_lasting } = entry.map_err(RecoverError::from)?;
             let stored = store::reviews(self.kv, &self.purse_ids(&users)).await.map_err(store_error)?;
-            let missing = outdated(&review, users, &stored);
+            let missing = outdated(&review, &users, &stored);
             let count = if review.hold().is_some() { &mut replayed.held } else { &mut replayed.lifted };
             *count += missing.len() as u64;
             if dry_run {
                 continue;
             }
             let reason = review.hold().map_or("catching up after a restore", |hold| hold.reason.as_str());
-            for some in missing.chunks(USERS_PER_REQUEST) {
-                self.send(&review, some, reason).await?;
+            // This build may have a lasting hold that the others lack.
+            let unsent = if is_lasting { users } else { missing };
+            for some in unsent.chunks(USERS_PER_REQUEST) {
+                self.send(&review, some, reason, is_lasting).await?;
             }
         }
         Ok(replayed)
@@ -331,8 +360,8 @@ impl Holds<'_> {
 }
 
 /// Returns the users whose stored reviews are older than this one.
-fn outdated(review: &Review, users: Vec<Login>, stored: &[Option<Review>]) -> Vec<Login> {
-    let pairs = users.into_iter().zip(stored);
+fn outdated(review: &Review, users: &[Login], stored: &[Option<Review>]) -> Vec<Login> {
+    let pairs = users.iter().copied().zip(stored);
     pairs.filter(|(_, stored)| review.supersedes(stored.as_ref())).map(|(user, _)| user).collect()
 }
 

@@ -2,15 +2,20 @@
 //!
 //! Invariant: no more lapses than a second treasurer has approved.
 
+use std::collections::BTreeMap;
+
+use payment::cash::Fact;
 use payment::payout::file::LapseOutlook;
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
-use ticket::money::Tally;
+use payment::payout::store::{self, Purses};
+use ticket::id::BatchId;
+use ticket::money::{Fen, Tally};
 
 use super::PayoutStep;
 use super::session::{PayoutSession, users};
 use crate::error::Result;
-use crate::money::release::coverage;
+use crate::money::release::{coverage, store_error};
 
 impl PayoutSession<'_> {
     /// Returns what would lapse. `Refused` before the deadline, while packets can be opened, and during a pause.
@@ -29,11 +34,29 @@ impl PayoutSession<'_> {
             return Ok(Tally::default());
         }
         self.request(PayoutStep::Lapse(plan.due)).await?;
+        self.date_lapse().await?;
         let outcome = self.purses.lapse(plan.due).await.map_err(|error| self.failure(error));
         self.finish(Scope::Lapse, &outcome, |lapsed| vec![format!("lapsed: {}", users(*lapsed))]).await;
         let lapsed = outcome?;
         self.keep_images(&has_lapsed).await?;
         Ok(lapsed)
+    }
+
+    /// Gives what lapses next today's date in the ledger, unless a node has no cash book.
+    async fn date_lapse(&self) -> Result<()> {
+        let kv = &*self.treasury.money().sources().kv;
+        if !store::knows_cash(kv).await? {
+            return Ok(());
+        }
+        let mut before: BTreeMap<BatchId, Fen> = BTreeMap::new();
+        let mut purses = Purses::new(kv, self.build.manifest.build);
+        while let Some(page) = purses.next_page().await.map_err(store_error)? {
+            for (credit, share) in page.iter().filter(|purse| has_lapsed(purse)).flat_map(Purse::shares) {
+                let sum = before.entry(credit.packet.batch).or_default();
+                *sum = sum.checked_add(share.lapsed).expect("parts of a budget");
+            }
+        }
+        self.note(Fact::Lapse { at_ms: self.purses.now(), before: before.into_iter().collect() }).await
     }
 }
 

@@ -20,7 +20,7 @@ use crate::event::distribute::BuildDir;
 use crate::money::payout::{self, PayoutStep};
 use crate::money::release::{TermsFile, Treasury, coverage};
 use crate::security::journal::End;
-use crate::text::local_time;
+use crate::text::{local_time, month_began};
 
 /// A treasurer's checked access to the purses of one build, for one step.
 pub struct PayoutSession<'a> {
@@ -48,6 +48,7 @@ impl<'a> PayoutSession<'a> {
         let kv = &*treasury.money().sources().kv;
         let purses = MandatedPurses::open(kv, build.manifest.build, build.signer, now).await;
         let purses = purses.map_err(|error| failure(error, &build.manifest.timezone))?;
+        let purses = purses.in_month(month_began(now, &build.manifest.timezone).unwrap_or(now));
         let in_force = treasury.terms_in_force().await?;
         check_terms(purses.terms(), in_force.as_ref())?;
         let last_open = coverage::last_open(kv, build.manifest.build, now).await?;
@@ -104,7 +105,7 @@ fn check_terms(found: &Terms, in_force: Option<&SignedTerms>) -> Result<()> {
     }
     if in_force.is_some_and(|signed| signed.terms.supersedes(found)) {
         let message = "the build directory has newer payout terms than the cluster: repeat the last `hongbao \
-                       payout extend` or `payout readdress`; after a restore, run `hongbao money catch-up`";
+                       payout extend`, `readdress` or `reroute`; after a restore, run `hongbao money catch-up`";
         return Err(OpError::new(ErrorKind::Refused, message));
     }
     let message = "the cluster's payout terms have changed; run `hongbao payout pause`, and read the journal";

@@ -1,4 +1,4 @@
-//! Revises a build's terms: moves the deadline later, or gives the back end new addresses.
+//! Revises a build's terms: moves the deadline later, gives the back end new addresses, or replaces it.
 //!
 //! ```text
 //!   plan --> grant (two treasurers) --> plan again --> sign --> pin in the directory --> put in force
@@ -6,21 +6,26 @@
 //! Payers obey any terms that finance has signed, so nothing is signed before it is approved. The grant keeps
 //! other treasurers from relying on the old deadline meanwhile.
 //!
-//! Invariant: the deadline never moves after money has lapsed, or has gone by file in place of a payer.
+//! Invariants: the deadline never moves after money has lapsed, or has gone by file in place of a payer. A new back end
+//! with payers gets only a build that has no order yet, because it cannot know what another has paid.
+
+use std::path::PathBuf;
 
 use futures_util::future::BoxFuture;
-use payment::payout::mandate::{Rider, Scope, Terms};
+use payment::cash::Way;
+use payment::payout::mandate::{Rider, Scope, SignedTerms, Terms};
 use payment::payout::purse::{NoteKind, OrderState, Purse};
-use payment::payout::settings::{Backend, wallet_identity};
+use payment::payout::settings::{Backend, Settings, wallet_identity};
 use payment::payout::store::{self, Purses};
 use world::UnixMs;
 use world::net::WebUrl;
 
-use super::terms::check_backend;
-use super::{Treasury, settings, store_error};
+use super::terms::{check_backend, default_deadline};
+use super::{Treasury, coverage, settings, store_error};
 use crate::advice::Command;
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::event::distribute::BuildDir;
 use crate::money::payout::overdue::relies_on_deadline;
 use crate::money::payout::{self, PayoutStep};
 use crate::security::journal::End;
@@ -35,6 +40,8 @@ pub enum Revision {
     Deadline(UnixMs),
     /// All URLs of the wallet. Without any, the identity in `cluster.toml`.
     Addresses(Vec<String>),
+    /// The cluster's back end if that is safe, and otherwise files.
+    Way,
 }
 
 /// The cluster's terms, and those that a revision would put in their place.
@@ -50,6 +57,7 @@ struct History {
     first_order: Option<UnixMs>,
     /// True if the back end has paid an order, or holds one that it may still pay.
     has_taken_orders: bool,
+    has_bank_orders: bool,
     /// True if treasurers have relied on the deadline.
     is_final: bool,
 }
@@ -61,6 +69,7 @@ impl History {
         for order in &purse.orders {
             self.first_order = Some(self.first_order.map_or(order.made_ms, |first| first.min(order.made_ms)));
             self.has_taken_orders |= order.state == OrderState::Paid;
+            self.has_bank_orders |= order.by_file;
         }
     }
 }
@@ -71,6 +80,9 @@ struct Case<'a> {
     history: History,
     /// The identity in `cluster.toml`.
     identity: Option<String>,
+    /// The table `[payout]` of `cluster.toml`.
+    configured: Option<&'a Settings>,
+    last_open: Option<UnixMs>,
     timezone: &'a str,
     now: UnixMs,
 }
@@ -79,7 +91,7 @@ impl Case<'_> {
     /// Returns the revised terms, or the same ones if they are already as wanted.
     fn revised(&self, revision: &Revision) -> Result<Terms> {
         let mut rider = self.terms.rider.clone().unwrap_or_else(|| self.first_rider());
-        let mut deadline_ms = self.terms.deadline_ms;
+        let Terms { mut backend, mut deadline_ms, .. } = *self.terms;
         match revision {
             Revision::Deadline(wanted) if *wanted == deadline_ms => return Ok(self.terms.clone()),
             Revision::Deadline(wanted) => {
@@ -93,9 +105,40 @@ impl Case<'_> {
                 }
                 self.check_merchant()?;
             }
+            Revision::Way => {
+                let Some(settings) = self.next_way()? else { return Ok(self.terms.clone()) };
+                backend = settings.backend;
+                rider.identities = Vec::from_iter(settings.identity());
+                rider.latest_ms = backend.latest_deadline(self.now);
+                if backend == Backend::File {
+                    rider.latest_ms = rider.latest_ms.max(deadline_ms);
+                } else {
+                    let usual = default_deadline(&settings, self.last_open, self.now);
+                    deadline_ms = deadline_ms.max(usual).min(rider.latest_ms);
+                }
+            }
         }
         rider.revision = rider.revision.saturating_add(1);
-        Ok(Terms { deadline_ms, rider: Some(rider), ..self.terms.clone() })
+        Ok(Terms { backend, deadline_ms, rider: Some(rider), ..self.terms.clone() })
+    }
+
+    /// Returns the back end that pays the rest; `None` if it stays.
+    fn next_way(&self) -> Result<Option<Settings>> {
+        let wanted = self.configured.map_or(Backend::File, |settings| settings.backend);
+        if wanted == self.terms.backend {
+            return Ok(None);
+        }
+        if self.terms.backend != Backend::File {
+            return Ok(Some(Settings::new(Backend::File)));
+        }
+        if self.history.has_bank_orders || self.history.is_final {
+            let message = format!(
+                "this event keeps its way of paying, because a bank has had orders or money has lapsed, and {wanted} \
+                 cannot know that: pay the rest with `hongbao payout export`"
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(self.configured.filter(|_| self.history.first_order.is_none()).cloned())
     }
 
     /// Returns the rider for terms of version 0.2.0, which do not say when payouts began.
@@ -177,6 +220,16 @@ impl Case<'_> {
     }
 }
 
+fn latest(terms: &Terms) -> Option<UnixMs> {
+    terms.rider.as_ref().map(|rider| rider.latest_ms)
+}
+
+/// Returns the file which says that a directory has the orders from before a change to these terms, or to earlier ones
+/// that these only extend.
+fn reroute_mark(build: &BuildDir, terms: &Terms) -> PathBuf {
+    build.path.join(format!("payouts/rerouted-{}", latest(terms).unwrap_or_default().0))
+}
+
 impl Treasury {
     /// Returns what [`Treasury::revise`] would do. It reads all purses, and changes nothing.
     pub async fn plan_revision(&self, connected: &Connected, revision: &Revision) -> Result<RevisionPlan> {
@@ -189,13 +242,41 @@ impl Treasury {
             return Err(OpError::new(ErrorKind::Refused, store::NOT_UPGRADED));
         }
         // This machine's clock may be wrong.
-        let now = payout::report(connected).await?.now_ms;
+        let report = payout::report(connected).await?;
+        let now = report.now_ms;
         let history = self.history(&terms).await?;
-        let settings = settings(connected, Some(terms.backend))?;
-        check_backend(&terms, settings.backend)?;
-        let identity = settings.identity();
-        let case = Case { terms: &terms, history, identity, timezone: &self.build.manifest.timezone, now };
+        let mut configured = connected.cluster.payout.as_ref();
+        let mut identity = None;
+        if !matches!(revision, Revision::Way) {
+            let settings = settings(connected, Some(terms.backend))?;
+            check_backend(&terms, settings.backend)?;
+            identity = settings.identity();
+        } else if before.backend == terms.backend {
+            self.check_may_reroute(configured, report.backend).await?;
+        } else if terms.backend == Backend::File || (history.first_order.is_none() && !history.is_final) {
+            // An interrupted command has signed these terms.
+            return Ok(RevisionPlan { before, after: terms });
+        } else {
+            // It was overtaken by an export, so the build goes back to files.
+            configured = None;
+        }
+        let last_open = coverage::last_open(self.kv(), terms.build, now).await?;
+        let timezone = &self.build.manifest.timezone;
+        let case = Case { terms: &terms, history, identity, configured, last_open, timezone, now };
         Ok(RevisionPlan { before, after: case.revised(revision)? })
+    }
+
+    async fn check_may_reroute(
+        &self,
+        configured: Option<&Settings>,
+        of_nodes: Option<Backend>,
+    ) -> Result<()> {
+        ErrorKind::Conflict.unless(configured.map(|own| own.backend) == of_nodes, || {
+            "the nodes have another [payout] than this cluster.toml: get the current file".to_owned()
+        })?;
+        ErrorKind::Refused.unless(store::knows_cash(self.kv()).await?, || {
+            "not all nodes run a version of hongbao that can change the way; upgrade and start them all first".to_owned()
+        })
     }
 
     async fn history(&self, terms: &Terms) -> Result<History> {
@@ -205,6 +286,43 @@ impl Treasury {
             page.iter().for_each(|purse| history.add(purse, terms.backend));
         }
         Ok(history)
+    }
+
+    /// Copies payers' orders to the payout log. After a restore, nobody could ask a replaced back end about them.
+    async fn keep_orders(&self, terms: &Terms) -> Result<()> {
+        let doing = "copying the orders of the replaced back end; repeat the command";
+        let log = self.build.payout_log();
+        let mut purses = Purses::new(self.kv(), self.build.manifest.build);
+        while let Some(mut page) = purses.next_page().await.map_err(store_error)? {
+            page.retain(|purse| !purse.orders.is_empty());
+            log.keep_purses(&page).context(ErrorKind::Other, doing)?;
+        }
+        let mark = reroute_mark(&self.build, terms);
+        self.build
+            .disk
+            .create_dir_all(mark.parent().expect("it lies in a folder"))
+            .context(ErrorKind::Other, doing)?;
+        self.build.disk.publish(&mark, b"").context(ErrorKind::Other, doing)
+    }
+
+    /// Refuses to catch up to terms by file, if payers may have paid after the snapshot and no directory has their orders.
+    pub(crate) async fn check_orders_are_kept(&self, terms: &Terms, others: &[BuildDir]) -> Result<()> {
+        let was_by_file = match self.terms_in_cluster().await? {
+            Some(SignedTerms { terms: saved, .. }) => {
+                saved.backend == Backend::File
+                    && latest(&saved).is_none_or(|saved| Some(saved) == latest(terms))
+            }
+            None => matches!(self.cash_book().await?.way(), None | Some(Way::Through(Backend::File))),
+        };
+        let has_orders = |dir: &BuildDir| dir.disk.exists(&reroute_mark(dir, terms));
+        let is_rerouted = terms.backend == Backend::File && terms.revision() > 0 && !was_by_file;
+        if !is_rerouted || [&self.build].into_iter().chain(others).any(has_orders) {
+            return Ok(());
+        }
+        let message = "`payout reroute` ran in another copy of this build's directory, and only that copy knows what the \
+                       earlier back end has paid. Name it with --with. If it is lost, add --accept-loss, that back end's \
+                       statement as --statement, and your reason as --reason.";
+        Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost))
     }
 
     /// Revises the terms, and returns them. `Refused` until a second treasurer has approved it. It is safe to
@@ -232,81 +350,28 @@ impl Treasury {
                 let step = PayoutStep::Finish { scope: Scope::Revise, end: End::of(&again, Vec::new()) };
                 payout::request(connected, build, step, "").await?;
             }
-            if again?.before != before {
+            let again = again?;
+            if again.before != before || again.after.backend != after.backend {
                 let message = "another command changed the payout terms meanwhile: repeat this one";
                 return Err(OpError::contended(message));
             }
 
+            let replaces_payers = after.backend == Backend::File && before.backend != Backend::File;
+            if replaces_payers {
+                self.keep_orders(&after).await?;
+            }
             let signed = after.clone().sign(&key);
             self.terms.pin(signed.clone())?;
             let step = PayoutStep::Adopt(Box::new(signed));
             payout::request(connected, build, step, reason).await.map_err(repeatable)?;
+            if replaces_payers {
+                // A node that was not restarted yet may have paid meanwhile.
+                self.keep_orders(&after).await?;
+            }
             Ok(after)
         })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use payment::payout::purse::Note;
-    use payment::payout::settings::DAY;
-    use ticket::money::Fen;
-
-    use super::*;
-    use crate::money::payout::testing::{DEADLINE, ORDERED, mandate, purse};
-
-    /// Returns the case of a build with this one purse, a day after its deadline.
-    fn case<'a>(terms: &'a Terms, purse: &Purse) -> Case<'a> {
-        let mut history = History::default();
-        history.add(purse, terms.backend);
-        Case { terms, history, identity: Some("own".to_owned()), timezone: "", now: DEADLINE.plus(DAY) }
-    }
-
-    fn extended(backend: Backend, purse: &Purse, deadline: UnixMs) -> Result<Terms, ErrorKind> {
-        case(mandate(backend).terms(), purse)
-            .revised(&Revision::Deadline(deadline))
-            .map_err(|error| error.kind)
-    }
-
-    #[test]
-    fn a_deadline_of_0_2_0_moves_as_far_as_the_back_end_remembers_the_first_order() {
-        let paid = purse(OrderState::Paid);
-        let later = extended(Backend::Alipay, &paid, ORDERED.plus(DAY * 27)).expect("moved");
-        assert!(later.supersedes(mandate(Backend::Alipay).terms()));
-        assert_eq!(later.identities(), ["own"]);
-        assert_eq!(extended(Backend::Alipay, &paid, ORDERED.plus(DAY * 28)), Err(ErrorKind::Invalid));
-        assert_eq!(extended(Backend::Alipay, &paid, DEADLINE.plus(DAY)), Err(ErrorKind::Invalid));
-    }
-
-    #[test]
-    fn the_deadline_stays_once_money_has_lapsed_or_gone_by_file_in_place_of_a_payer() {
-        let later = DEADLINE.plus(DAY * 2);
-        let lapsed = Purse { lapsed: Fen::new(1), ..purse(OrderState::Refused) };
-        let mut exported = purse(OrderState::Open);
-        exported.orders[0].by_file = true;
-        assert_eq!(extended(Backend::Wallet, &lapsed, later), Err(ErrorKind::Refused));
-        assert_eq!(extended(Backend::Wallet, &exported, later), Err(ErrorKind::Refused));
-        assert_eq!(extended(Backend::File, &exported, later).expect("no payer").deadline_ms, later);
-    }
-
-    #[test]
-    fn a_merchant_that_has_paid_is_never_replaced() {
-        let terms =
-            extended(Backend::Wechat, &purse(OrderState::Open), DEADLINE.plus(DAY * 2)).expect("pinned");
-        let replace = |state| {
-            let case = Case { identity: Some("other".to_owned()), ..case(&terms, &purse(state)) };
-            case.revised(&Revision::Addresses(Vec::new()))
-        };
-        assert_eq!(replace(OrderState::Open).expect("mistyped").identities(), ["other"]);
-        assert_eq!(replace(OrderState::Paid).expect_err("it has paid").kind, ErrorKind::Refused);
-    }
-
-    #[test]
-    fn a_merchant_that_holds_an_unconfirmed_bill_is_not_replaced() {
-        let held = Purse { note: Some(Note::new(NoteKind::Confirm, "{}")), ..purse(OrderState::Open) };
-        let terms = extended(Backend::Wechat, &held, DEADLINE.plus(DAY * 2)).expect("pinned");
-        let case = Case { identity: Some("other".to_owned()), ..case(&terms, &held) };
-        let refusal = case.revised(&Revision::Addresses(Vec::new())).expect_err("its user may confirm it");
-        assert_eq!(refusal.kind, ErrorKind::Refused);
-    }
-}
+mod tests;

@@ -20,6 +20,7 @@ use world::UnixMs;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 
+use crate::advice::Command;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::text::local_time;
@@ -249,13 +250,15 @@ impl TermsFile {
 
 /// Refuses a back end other than that of the terms in force.
 pub(super) fn check_backend(terms: &Terms, configured: Backend) -> Result<()> {
-    ErrorKind::Conflict.unless(terms.backend == configured, || {
-        format!(
-            "build {} is paid through the back end {1}, but cluster.toml names {configured}; a build keeps its \
-             back end: set payout.backend = \"{1}\"",
-            terms.build, terms.backend
-        )
-    })
+    if terms.backend == configured {
+        return Ok(());
+    }
+    let message = format!(
+        "build {} is paid through the back end {1}, but cluster.toml names {configured}: set payout.backend = \"{1}\", \
+         or pay the rest by file with `hongbao payout reroute --build DIR`",
+        terms.build, terms.backend
+    );
+    Err(OpError::new(ErrorKind::Conflict, message).advising(Command::PayoutReroute.of(terms.build)))
 }
 
 /// Returns a midnight in China, so that a command means the same when it is repeated after its approval. The

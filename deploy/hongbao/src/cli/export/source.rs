@@ -14,6 +14,8 @@ use finance::source::Source;
 use payment::cash::Way;
 use shell::options::Place;
 
+use super::language_of;
+
 #[derive(Debug, Args)]
 pub struct Origin {
     #[command(flatten)]
@@ -28,27 +30,31 @@ pub struct Origin {
 
 impl Origin {
     pub async fn open(&self) -> Result<Source> {
-        let Some(file) = &self.archive else { return self.connect().await };
+        self.open_with_build().await.map(|(source, _)| source)
+    }
+
+    pub async fn open_with_build(&self) -> Result<(Source, BuildDir)> {
+        let Some(file) = &self.archive else {
+            let (connected, build) = self.place.open()?;
+            return Ok((Origin::of_cluster(&connected, build.clone()).await?, build));
+        };
         let (archive, build) = self.place.open_archive(file)?;
         let has_backend = archive.summary().has_backend;
         let now = archive.summary().archived_ms;
-        Ok(Source {
+        let source = Source {
             cash: cash::read(&*archive, &build).await?,
             name: build.name(),
-            language: shell::language::chosen(),
+            language: language_of(&build),
+            csv_language: shell::language::chosen(),
             timezone: timezone(&build.manifest.timezone),
-            manifest: build.manifest,
+            manifest: build.manifest.clone(),
             kv: Arc::clone(&archive) as _,
             queue: archive,
             is_running: false,
             has_backend,
             now,
-        })
-    }
-
-    async fn connect(&self) -> Result<Source> {
-        let (connected, build) = self.place.open()?;
-        Origin::of_cluster(&connected, build).await
+        };
+        Ok((source, build))
     }
 
     /// Opens a build's books in a cluster.
@@ -65,7 +71,8 @@ impl Origin {
         Ok(Source {
             cash,
             name: build.name(),
-            language: shell::language::chosen(),
+            language: language_of(&build),
+            csv_language: shell::language::chosen(),
             kv: Arc::new(kv),
             queue: Arc::new(clients::queue(&connected.cluster, &connected.net, near)?),
             is_running: event.is_some_and(|event| event.accepts_opens(now)),

@@ -1,20 +1,72 @@
-//! `hongbao export statement`: prints one line for each sponsor's statement.
+//! `hongbao export statement`: numbers the sponsors' statements, and prints one line for each.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use admin::error::Result;
+use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::BuildDir;
 use finance::source::Source;
+use finance::sponsor::register::Register;
 use finance::sponsor::{self, Statement};
 use shell::output::{Format, print, table};
+use ticket::control::{decode, encode};
 use ticket::money::yuan;
+use ticket::view_counts::ViewCounts;
 
 use super::{check_books, failure};
 use crate::cli::dry_run;
 
-pub(super) async fn run(source: &Source, out: &Path, only: Option<&str>, format: Format) -> Result<()> {
+/// The file in a build directory that numbers its statements.
+const REGISTER: &str = "payouts/statements.json";
+
+fn read_register(build: &BuildDir) -> Result<Register> {
+    let mut register = Register::default();
+    for dir in [build].into_iter().chain(&build.editions().unwrap_or_default()) {
+        let path = dir.path.join(REGISTER);
+        if dir.disk.exists(&path) {
+            let doing = format!("reading {} (copy it back from a backup)", path.display());
+            let bytes = dir.disk.read(&path).context(ErrorKind::Other, &doing)?;
+            register.merge(decode(REGISTER, &bytes).context(ErrorKind::Unverified, &doing)?);
+        }
+    }
+    Ok(register)
+}
+
+/// Numbers the statements, and writes their files.
+pub(crate) async fn write_statements(
+    source: &Source,
+    build: &BuildDir,
+    views: &ViewCounts,
+    out: &Path,
+    only: Option<&str>,
+) -> Result<Vec<Statement>> {
+    let known = read_register(build)?;
+    let mut register = known.clone();
+    let statements = sponsor::issue(source, views, &mut register, out, only).await.map_err(failure)?;
+    // It comes first, so that no number which a sponsor has seen is used again.
+    if register != known {
+        let path = build.path.join(REGISTER);
+        let folder = build.disk.create_dir_all(path.parent().expect("it lies in a folder"));
+        if let Err(error) = folder.and_then(|()| build.disk.publish(&path, &encode(&register))) {
+            let path = path.display();
+            eprintln!(
+                "hongbao: warning: cannot write {path}, so the next statements get these numbers again: {error}"
+            );
+        }
+    }
+    sponsor::write(source, &statements, out).await.map_err(failure)?;
+    Ok(statements)
+}
+
+pub(super) async fn run(
+    source: &Source,
+    build: &BuildDir,
+    out: &Path,
+    only: Option<&str>,
+    format: Format,
+) -> Result<()> {
     let views = access::exposures::totals(&*source.kv, source.manifest.build).await?;
-    let statements = sponsor::export(source, &views, out, only).await.map_err(failure)?;
+    let statements = write_statements(source, build, &views, out, only).await?;
     print(format, &serde_json::json!({ "sponsors": statements }), |_| show(&statements))
 }
 
@@ -38,10 +90,14 @@ fn show(statements: &[Statement]) -> String {
             .map(|fen| yuan(fen.get()));
         let state = if it.is_final { "final" } else { "provisional" };
         let files = format!("{} and .html", workbook.display());
-        [it.money.sponsor.clone()].into_iter().chain(money).chain([state.to_owned(), files])
+        [it.money.sponsor.clone()].into_iter().chain(money).chain([
+            state.to_owned(),
+            it.numbering.to_string(),
+            files,
+        ])
     };
     table(
-        &["sponsor", "funded", "opened", "paid", "returned", "to transfer", "state", "files"],
+        &["sponsor", "funded", "opened", "paid", "returned", "to transfer", "state", "number", "files"],
         statements.iter().map(row),
     )
 }

@@ -45,16 +45,16 @@ pub(super) async fn run(TaxArgs { origin, month, out, tax_percent }: TaxArgs, fo
         return try_export(&source, &out, &format!("the tax list for {month}"), format).await;
     }
     let exported = tax::export(&source, &out, kind, month, rate).await.map_err(failure)?;
-    for warning in warnings(&exported, source.has_backend) {
+    for warning in warnings(&exported, !source.has_backend && source.cash.paid_by_hand().is_none()) {
         eprintln!("hongbao: warning: {warning}");
     }
     print(format, &exported, |exported| show(exported, rate))
 }
 
-fn warnings(exported: &Exported, has_backend: bool) -> Vec<String> {
+fn warnings(exported: &Exported, is_unbooked: bool) -> Vec<String> {
     let sending = yuan(exported.sending_fen.get());
     let warnings = [
-        (!has_backend, "this event is paid by hand, and the file lacks what others paid".to_owned()),
+        (is_unbooked, "this event is paid by hand, and the file lacks what others paid until `payout by-hand` has booked it".to_owned()),
         (!exported.is_month_over, format!("{} is not over, so more may be paid in it", exported.month)),
         (
             !exported.sending_fen.is_zero(),

@@ -17,7 +17,7 @@ use admin::money::{Money, cash, payout};
 use admin::text::{local_time, span};
 use clap::Args;
 use finance::ledger::{self, LedgerKind};
-use finance::{sponsor, tax, winners};
+use finance::{tax, winners};
 use payment::archive::Archive;
 use payment::reconcile::report::Accepted;
 use payment::reconcile::{FindingKind, Report};
@@ -35,7 +35,7 @@ use super::next::{archive_in, command_line, delete_command, remains_sentence};
 use super::terminal::{Common, Terminal, approval_step};
 use crate::cli::catch_up;
 use crate::cli::event::{duration, in_ms, standing};
-use crate::cli::export::{Origin, failure};
+use crate::cli::export::{Origin, failure, write_statements};
 use crate::cli::money::reconcile::{self, kinds, write_signed};
 use crate::cli::money::statement::SponsorStatement;
 
@@ -177,13 +177,13 @@ fn steps(procedure: Procedure<'_>, plan: &FinishPlan, out: &Path) -> Vec<String>
 
 /// Says who has paid the winners, or has to.
 fn winners_sentence(plan: &FinishPlan, remains: Remains, has_tax: bool) -> String {
-    let tax = if has_tax { " hongbao writes no tax file for payments that it has not made." } else { "" };
+    let tax = if has_tax { " The tax file follows once `payout by-hand` has booked that." } else { "" };
     match plan.pay_limits {
         Some(_) if remains.unreleased.is_zero() => {
             format!("hongbao has paid all that did not lapse: do not pay from {WINNERS}.")
         }
         Some(_) => format!("hongbao pays the winners, and could not pay all: do not pay from {WINNERS}."),
-        None if remains.to_pay_by_hand.is_zero() => format!("No winner is left to pay by hand.{tax}"),
+        None if remains.to_pay_by_hand.is_zero() => "No winner is left to pay by hand.".to_owned(),
         None => format!("hongbao has paid nobody: finance pays the winners from {WINNERS}.{tax}"),
     }
 }
@@ -222,7 +222,7 @@ async fn export(procedure: Procedure<'_>, out: &Path) -> Result<Vec<tax::Exporte
     let file = out.join(WINNERS);
     winners::export(&source, &file, FileKind::of(&file).map_err(failure)?).await.map_err(failure)?;
     let views = access::exposures::totals(&*source.kv, source.manifest.build).await?;
-    sponsor::export(&source, &views, &out.join(STATEMENTS), None).await.map_err(failure)?;
+    write_statements(&source, procedure.build, &views, &out.join(STATEMENTS), None).await?;
     let file = out.join(LEDGER);
     ledger::export(&source, &file, LedgerKind::of(&file).map_err(failure)?, false).await.map_err(failure)?;
     let mut taxes = Vec::new();

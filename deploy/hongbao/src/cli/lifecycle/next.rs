@@ -12,7 +12,6 @@ use admin::event::distribute::BuildDir;
 use admin::lifecycle::next::{self, Remains};
 use admin::lifecycle::unpaid;
 use admin::lifecycle::wait::{Unpaid, Wait};
-use admin::money::{cash, payout};
 use admin::text::{closing_folder, local_time, shell_word};
 use shell::hint::{self, Advised, quoted};
 use shell::nearby;
@@ -49,8 +48,7 @@ fn find_archive(places: &[PathBuf], event: &str, build: BuildId) -> Option<PathB
     places.iter().map(|folder| archive_in(folder, event)).find(is_own)
 }
 
-/// Reads what an event's payouts wait for, and what is left to do after its refund. `directory` has the entries of
-/// the cash book that a restore has lost.
+/// Reads the money of an event that has not reached its owner.
 async fn open_money(
     connected: &Connected,
     event: &EventSummary,
@@ -59,14 +57,9 @@ async fn open_money(
     if !matches!(event.state, Stage::Closed | Stage::Refunded) {
         return Ok((None, Remains::default()));
     }
-    let report = payout::report(connected).await?;
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    let wait = unpaid::read(connected, &kv, &report, event.build).await?;
-    let Some(directory) = directory.filter(|_| event.state == Stage::Refunded) else {
-        return Ok((wait, Remains::unknown(event)));
-    };
-    let book = cash::read(&kv, &BuildDir::load(Arc::new(RealDisk), directory)?).await?;
-    Ok((wait, unpaid::remains(connected, &report, event, &book).await?))
+    let build = directory.and_then(|directory| BuildDir::load(Arc::new(RealDisk), directory).ok());
+    unpaid::open_money(connected, &kv, event, build.as_ref()).await
 }
 
 /// Says what is left to do for a refunded event that has an archive.
@@ -111,8 +104,13 @@ fn slots_sentence(details: &EventDetails) -> String {
 fn state_sentence(details: &EventDetails, wait: Option<Wait>, remains: Remains, has_archive: bool) -> String {
     let summary = &details.summary;
     if let Some(wait) = wait {
-        let awaits_bank = matches!(wait, Wait::Payouts { cause: Unpaid::BankAnswer, .. });
-        let task = if awaits_bank { " Save the bank's answer as result.xlsx." } else { "" };
+        let task = match wait {
+            Wait::Payouts { cause: Unpaid::BankAnswer, .. } => " Save the bank's answer as result.xlsx.",
+            Wait::Payouts { cause: Unpaid::BackEndAnswer, .. } => {
+                " Look up each open order at the back end, and save the results as result.xlsx."
+            }
+            _ => "",
+        };
         return format!("It waits: {}.{task}", wait.summary(&summary.timezone));
     }
     match summary.state {

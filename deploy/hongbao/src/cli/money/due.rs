@@ -1,10 +1,11 @@
 //! The part of `refund show` that says what finance still has to pay and to book.
 
-use admin::error::Result;
+use admin::error::{Context, ErrorKind, Result};
 use admin::event::distribute::BuildDir;
 use finance::sponsor::deposits::doubtful;
 use kvsvr::api::Kv;
 use payment::cash::{CashBook, Returns, Way, returned};
+use payment::payout::mandate;
 use payment::refund::Statement;
 use serde_json::{Value, json};
 use shell::hint::quoted;
@@ -32,7 +33,11 @@ pub(super) struct Due {
 
 impl Due {
     pub async fn read(kv: &dyn Kv, statement: &Statement, build: &BuildDir) -> Result<Due> {
-        Ok(Due::of(statement, &admin::money::cash::read(kv, build).await?, build))
+        let mut due = Due::of(statement, &admin::money::cash::read(kv, build).await?, build);
+        let mandate = mandate::read(kv, build.manifest.build).await;
+        let mandate = mandate.context(ErrorKind::Unavailable, "reading the terms of the payouts")?;
+        due.way = mandate.map(|mandate| Way::Through(mandate.terms().backend)).or(due.way);
+        Ok(due)
     }
 
     fn of(statement: &Statement, book: &CashBook, build: &BuildDir) -> Due {

@@ -52,6 +52,7 @@ struct Shown<'a> {
     event: &'a str,
     build: BuildId,
     dry_run: bool,
+    lasting: bool,
     /// Money that is opened and not released; `None` if it was not counted.
     pending: Option<Tally>,
     /// The file of `--users`, if there is one.
@@ -86,10 +87,10 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
         None => text,
     };
     let report = if dry_run {
-        holds.plan(&ids).await?
+        holds.plan(step, &ids).await?
     } else {
         let preview = async {
-            let report = holds.plan(&ids).await?;
+            let report = holds.plan(step, &ids).await?;
             Ok(with_list(describe(step, &name, &report, holds.pending(&ids).await, true)))
         };
         consent.check(event, Some(event), preview).await?;
@@ -104,7 +105,9 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
         report
     };
     let pending = holds.pending(&ids).await;
-    let shown = Shown { event, build: build.manifest.build, dry_run, pending, list: list.as_ref(), report };
+    let lasting = step == HoldStep::HoldLasting;
+    let shown =
+        Shown { event, build: build.manifest.build, dry_run, lasting, pending, list: list.as_ref(), report };
     print(format, &shown, |shown| with_list(describe(step, &name, &shown.report, pending, dry_run)))
 }
 
@@ -126,16 +129,18 @@ fn describe(
     is_preview: bool,
 ) -> String {
     let verb = match (step, is_preview) {
-        (HoldStep::Hold, true) => "would hold",
-        (HoldStep::Hold, false) => "held",
+        (HoldStep::Hold | HoldStep::HoldLasting, true) => "would hold",
+        (HoldStep::Hold | HoldStep::HoldLasting, false) => "held",
         (HoldStep::Lift, true) => "would free",
         (HoldStep::Lift, false) => "freed",
     };
     let count = if step == HoldStep::Lift { report.held_before } else { report.users };
     let noun = if count == 1 { "user" } else { "users" };
-    let mut lines = vec![format!("{verb} {} {noun} in {event}", grouped(count))];
+    let others =
+        if step == HoldStep::HoldLasting { ", and in every other event until they are freed" } else { "" };
+    let mut lines = vec![format!("{verb} {} {noun} in {event}{others}", grouped(count))];
     let unchanged = match step {
-        HoldStep::Hold => ("held before", report.held_before),
+        HoldStep::Hold | HoldStep::HoldLasting => ("held before", report.held_before),
         HoldStep::Lift => {
             ("not held, so freed earlier or mistyped (case matters)", report.users - report.held_before)
         }

@@ -16,6 +16,7 @@ impl Facts {
                 Kind::Reroute.with([way_figure(*way).replacing(self.way.map(way_figure))])
             }
             Fact::Export { .. } | Fact::BankFile(_) => Kind::Export.with([]),
+            Fact::UnnumberedFile { .. } | Fact::Refund {} | Fact::Lapse { .. } => Kind::Other.with([]),
             Fact::PaidByHand { fen } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
             Fact::Transferred(settlement) => Kind::BookTransfer.with(self.settlement(settlement)),
             Fact::TakenBack(settlement) => Kind::TakeDepositBack.with(self.settlement(settlement)),

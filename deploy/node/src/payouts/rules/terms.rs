@@ -27,16 +27,19 @@ impl Case<'_> {
         if self.mandate.is_some_and(|mandate| mandate.terms() != terms) {
             self.check_revision(terms, build)?;
         }
-        let backend = terms.backend;
-        ErrorKind::Refused.unless(self.backend == Some(backend), || {
-            let own = self.backend.map_or("no back end", Backend::name);
-            let fix = "set it in [payout] on every node, and restart them";
-            format!("the terms name the back end {backend}, but this node's cluster.toml names {own}: {fix}")
-        })?;
+        self.check_backend(terms.backend)?;
         let signed = signed.clone();
         Ok(match self.mandate {
             Some(mandate) => Mandate { signed, ..mandate.clone() },
             None => Mandate { format: FORMAT, signed, ceiling: Fen::ZERO, paused: None, grants: Vec::new() },
+        })
+    }
+
+    fn check_backend(&self, backend: Backend) -> Result<()> {
+        ErrorKind::Refused.unless(self.backend == Some(backend), || {
+            let own = self.backend.map_or("no back end", Backend::name);
+            let fix = "set it in [payout] on every node, and restart them";
+            format!("the terms name the back end {backend}, but this node's cluster.toml names {own}: {fix}")
         })
     }
 
@@ -56,7 +59,7 @@ impl Case<'_> {
     fn check_revision(&self, terms: &Terms, build: &Build) -> Result<()> {
         let known = self.mandate()?.terms();
         ErrorKind::Refused.unless(terms.supersedes(known), || {
-            let ways = "except by `hongbao payout extend` or `payout readdress`";
+            let ways = "except by `hongbao payout extend`, `readdress` or `reroute`";
             format!(
                 "build {} is paid {}, and these terms cannot change, {ways}",
                 known.build,
@@ -64,8 +67,10 @@ impl Case<'_> {
             )
         })?;
         let moves_deadline = terms.deadline_ms != known.deadline_ms;
+        let is_rerouted = terms.backend != known.backend;
         self.check_no_grant(|grant| match grant.scope {
             Scope::Revise => !self.is_askers(grant, Scope::Revise),
+            Scope::Lapse | Scope::Export | Scope::Import if is_rerouted => true,
             Scope::Lapse => moves_deadline,
             Scope::Export | Scope::Import => moves_deadline && known.backend != Backend::File,
             Scope::Release | Scope::Close | Scope::CatchUp => false,
@@ -79,6 +84,10 @@ impl Case<'_> {
         }
         let build = (self.build)()?;
         self.check_revision(terms, &build)?;
+        if terms.backend != known.backend && terms.backend != Backend::File {
+            self.check_backend(terms.backend)?;
+            self.check_first_terms(terms, &build)?;
+        }
         self.one_run(Scope::Revise, &describe_revision(known, terms, &build))
     }
 
@@ -116,7 +125,13 @@ fn describe_revision(old: &Terms, new: &Terms, build: &Build) -> String {
     if old.deadline_ms != new.deadline_ms {
         what.push_str(&format!("; it moves the deadline from {} to {}", time(old), time(new)));
     }
-    if old.identities() != new.identities() {
+    if old.backend != new.backend {
+        what.push_str(&format!(
+            "; it pays the money that has not left through {}, and no longer through {}",
+            new.account(),
+            old.account()
+        ));
+    } else if old.identities() != new.identities() {
         what.push_str(&format!(
             "; it declares that {} holds every order sent so far to {}, or else winners are paid twice",
             new.account(),

@@ -55,5 +55,8 @@ async fn a_release_logs_the_holds_that_were_set_from_another_directory() {
     let rows: Vec<Row> = scene.audit(&[]).rows.into_values().collect();
     releaser.prepare(&scene.kv, &rows).await.expect("prepared");
     let logged: Vec<_> = log.reviews().expect("listed").collect();
-    assert_eq!(logged, [Ok((held_at(1), vec![login(2)]))]);
+    assert_eq!(
+        logged,
+        [Ok(crate::payout::log::Reviews { review: held_at(1), users: vec![login(2)], is_lasting: false })]
+    );
 }

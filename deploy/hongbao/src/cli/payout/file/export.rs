@@ -108,9 +108,9 @@ pub(super) async fn run(export: Export, format: Format) -> Result<()> {
     let payable = payees.as_ref().map(|payees| Arc::new(payees.users()));
     let summary = payees.as_ref().map(|payees| payees.summary.clone());
     let template = Template::new(&profile, payees, short_ids).map_err(failure)?;
-    let template = template.in_language(language_of_headers(&out));
     let dry_run = options.dry_run;
     let target = StepTarget::connect(options).await?;
+    let template = template.in_language(language_of_headers(&out, &target.build));
     let session = target.session().await?;
     let bounds = bounds(session.settings(), minimum, maximum)?;
     eprintln!("hongbao: reading the purses");

@@ -1,0 +1,61 @@
+//! Names the users whom the last event held, before the next one pays them.
+
+use std::collections::BTreeSet;
+
+use access::records;
+use kvsvr::api::Kv;
+use payment::payout::id::PurseId;
+use payment::payout::{lasting, store};
+use world::text::grouped;
+
+use crate::error::Result;
+use crate::money::release::store_error;
+use crate::money::users::shown;
+use crate::text::title_of;
+
+/// Users who are named in each warning.
+const NAMED_MAX: usize = 20;
+/// Holds that are looked up for those names. Only the purse of a user who has won tells the id.
+const LOOKED_UP_MAX: usize = 1_000;
+
+fn list(mut names: Vec<String>, count: usize) -> String {
+    names.sort();
+    names.truncate(NAMED_MAX);
+    match count - names.len() {
+        0 => names.join(", "),
+        _ if names.is_empty() => "nothing was released to them".to_owned(),
+        more => format!("{} and {} more", names.join(", "), grouped(more as u64)),
+    }
+}
+
+/// Returns a warning about the holds that end with the last event, and one about those that last.
+pub(super) async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
+    let lasting: Vec<_> = lasting::users(&lasting::read_all(kv).await?).collect();
+    let mut warnings = Vec::new();
+    if let Some(last) = records::event(kv).await?.map(|last| last.record) {
+        let carried: BTreeSet<PurseId> = lasting.iter().map(|user| PurseId::of(last.build, user)).collect();
+        let mut ending = store::held(kv, last.build).await.map_err(store_error)?;
+        ending.retain(|purse| !carried.contains(purse));
+        let count = ending.len();
+        ending.truncate(LOOKED_UP_MAX);
+        let purses = store::purses(kv, &ending).await.map_err(store_error)?;
+        let names = purses.iter().flatten().map(|purse| shown(purse.release.login)).collect();
+        if count > 0 {
+            warnings.push(format!(
+                "event {} held {} users, whom this event will pay ({}); to stop that, repeat their `hongbao payout \
+                 hold` with --lasting",
+                title_of(&last),
+                grouped(count as u64),
+                list(names, count)
+            ));
+        }
+    }
+    if !lasting.is_empty() {
+        let names = list(lasting.iter().copied().map(shown).collect(), lasting.len());
+        warnings.push(format!(
+            "{} users have a lasting hold ({names}); it stops only the payments that hongbao makes",
+            grouped(lasting.len() as u64)
+        ));
+    }
+    Ok(warnings)
+}

@@ -1,0 +1,91 @@
+//! The revisions that a build's history allows.
+
+use payment::payout::purse::Note;
+use payment::payout::settings::DAY;
+use ticket::money::Fen;
+
+use super::*;
+use crate::money::payout::testing::{DEADLINE, ORDERED, mandate, purse};
+
+/// Returns the case of a build with this one purse, a day after its deadline.
+fn case<'a>(terms: &'a Terms, purse: &Purse) -> Case<'a> {
+    let mut history = History::default();
+    history.add(purse, terms.backend);
+    let identity = Some("own".to_owned());
+    Case {
+        terms,
+        history,
+        identity,
+        configured: None,
+        last_open: None,
+        timezone: "",
+        now: DEADLINE.plus(DAY),
+    }
+}
+
+fn rerouted(from: Backend, to: Backend, purse: &Purse) -> Result<Backend, ErrorKind> {
+    let older = mandate(from).signed.terms;
+    let configured = Settings::new(to);
+    let case = Case { configured: Some(&configured), ..case(&older, purse) };
+    let newer = case.revised(&Revision::Way).map_err(|error| error.kind)?;
+    assert!(newer == older || newer.supersedes(&older), "{newer:?}");
+    Ok(newer.backend)
+}
+
+#[test]
+fn payers_of_another_back_end_get_only_a_build_without_orders() {
+    let paid = purse(OrderState::Paid);
+    let mut exported = purse(OrderState::Open);
+    exported.orders[0].by_file = true;
+    let untried = Purse::new(paid.release.clone());
+    assert_eq!(rerouted(Backend::File, Backend::Alipay, &untried), Ok(Backend::Alipay));
+    assert_eq!(rerouted(Backend::File, Backend::Alipay, &exported), Err(ErrorKind::Refused));
+    assert_eq!(rerouted(Backend::File, Backend::Alipay, &paid), Ok(Backend::File));
+    assert_eq!(rerouted(Backend::Wallet, Backend::Alipay, &paid), Ok(Backend::File));
+    assert_eq!(rerouted(Backend::Wallet, Backend::Wallet, &paid), Ok(Backend::Wallet));
+}
+
+fn extended(backend: Backend, purse: &Purse, deadline: UnixMs) -> Result<Terms, ErrorKind> {
+    case(mandate(backend).terms(), purse).revised(&Revision::Deadline(deadline)).map_err(|error| error.kind)
+}
+
+#[test]
+fn a_deadline_of_0_2_0_moves_as_far_as_the_back_end_remembers_the_first_order() {
+    let paid = purse(OrderState::Paid);
+    let later = extended(Backend::Alipay, &paid, ORDERED.plus(DAY * 27)).expect("moved");
+    assert!(later.supersedes(mandate(Backend::Alipay).terms()));
+    assert_eq!(later.identities(), ["own"]);
+    assert_eq!(extended(Backend::Alipay, &paid, ORDERED.plus(DAY * 28)), Err(ErrorKind::Invalid));
+    assert_eq!(extended(Backend::Alipay, &paid, DEADLINE.plus(DAY)), Err(ErrorKind::Invalid));
+}
+
+#[test]
+fn the_deadline_stays_once_money_has_lapsed_or_gone_by_file_in_place_of_a_payer() {
+    let later = DEADLINE.plus(DAY * 2);
+    let lapsed = Purse { lapsed: Fen::new(1), ..purse(OrderState::Refused) };
+    let mut exported = purse(OrderState::Open);
+    exported.orders[0].by_file = true;
+    assert_eq!(extended(Backend::Wallet, &lapsed, later), Err(ErrorKind::Refused));
+    assert_eq!(extended(Backend::Wallet, &exported, later), Err(ErrorKind::Refused));
+    assert_eq!(extended(Backend::File, &exported, later).expect("no payer").deadline_ms, later);
+}
+
+#[test]
+fn a_merchant_that_has_paid_is_never_replaced() {
+    let terms = extended(Backend::Wechat, &purse(OrderState::Open), DEADLINE.plus(DAY * 2)).expect("pinned");
+    let replace = |state| {
+        let case = Case { identity: Some("other".to_owned()), ..case(&terms, &purse(state)) };
+        case.revised(&Revision::Addresses(Vec::new()))
+    };
+    assert_eq!(replace(OrderState::Open).expect("mistyped").identities(), ["other"]);
+    assert_eq!(replace(OrderState::Paid).expect_err("it has paid").kind, ErrorKind::Refused);
+}
+
+#[test]
+fn a_merchant_that_holds_an_unconfirmed_bill_is_not_replaced() {
+    let held = Purse { note: Some(Note::new(NoteKind::Confirm, "{}")), ..purse(OrderState::Open) };
+    let terms = extended(Backend::Wechat, &held, DEADLINE.plus(DAY * 2)).expect("pinned");
+    let case = Case { identity: Some("other".to_owned()), ..case(&terms, &held) };
+    let refusal = case.revised(&Revision::Addresses(Vec::new())).expect_err("its user may confirm it");
+    assert_eq!(refusal.kind, ErrorKind::Refused);
+}

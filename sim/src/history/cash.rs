@@ -1,0 +1,38 @@
+//! What sponsors' banks and the tax office saw of one event, in a week whose operator follows advice. Amounts are fen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ticket::id::BatchId;
+use ticket::user::Login;
+
+/// The simulated tax. At this rate it equals the winner's money, so nothing is rounded.
+pub const TAX_HUNDREDTHS_OF_PERCENT: u32 = 5_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct SeenCash {
+    pub accounts: BTreeMap<u32, SponsorAccount>,
+    /// The sponsor of each row that a budget has had.
+    pub sponsors: BTreeMap<BatchId, u32>,
+    /// By month.
+    pub tax_returns: BTreeMap<String, TaxReturn>,
+    /// Users who were held when money lapsed.
+    pub held_at_lapse: BTreeSet<Login>,
+    /// True once the advice has led to the event's deletion.
+    pub has_ended: bool,
+}
+
+/// A sponsor's bank account.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SponsorAccount {
+    pub paid_in: u64,
+    pub got_back: u64,
+    /// The money that is still with the organiser, by the sponsor's last statement.
+    pub stated_rest: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct TaxReturn {
+    pub filed: i64,
+    /// The tax of the same month in finance's last export.
+    pub last_exported: i64,
+}

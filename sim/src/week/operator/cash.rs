@@ -1,0 +1,187 @@
+//! The money that moves outside hongbao: sponsors pay in, and finance pays by hand, transfers refunds and files tax.
+//!
+//! Invariant: sponsors pay what their budget's rows add up to. Finance pays and files what its files say.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::cash::{self, Booking};
+use admin::text::timezone;
+use finance::error::FinanceError;
+use finance::source::Source;
+use finance::sponsor::register::Register;
+use finance::sponsor::{self, Statement};
+use finance::tax;
+use payment::cash::Way;
+use payment::payout::id::PurseId;
+use payment::payout::settings::DAY;
+use payment::winners::Winners;
+use ticket::campaign::TaxRate;
+use ticket::money::Fen;
+use ticket::user::Login;
+use ticket::view_counts::ViewCounts;
+use world::text::Language;
+
+use super::{Done, Operator, Phase, REASON, skip_to};
+use crate::env::time;
+use crate::history::cash::{TAX_HUNDREDTHS_OF_PERCENT, TaxReturn};
+use crate::history::week::PaidBy;
+use crate::week::outside::now;
+
+/// Longer than any month.
+const MONTH_DAYS: u32 = 32;
+
+fn unread(error: impl Into<FinanceError>) -> OpError {
+    OpError::from_cause(ErrorKind::Unavailable, error.into())
+}
+
+impl Operator {
+    /// Has each sponsor pay what the budget in force needs beyond his earlier payments.
+    pub(super) fn pay_in(&self, number: usize) {
+        let (dir, terms) = self.events[number].editions.last().expect("an event has a plan");
+        let deposits = dir.manifest.amendment().map_or(&[][..], |amendment| &amendment.changes.deposits);
+        let cash = &mut self.seen(number).cash;
+        cash.sponsors.extend(terms.sponsors());
+        for sponsor in terms.sponsors().map(|(_, sponsor)| sponsor).collect::<BTreeSet<u32>>() {
+            let account = cash.accounts.entry(sponsor).or_default();
+            let asked = deposits.iter().filter(|deposit| deposit.sponsor_id == sponsor);
+            account.paid_in += match terms.total_fen(sponsor) {
+                Some(total) => total.saturating_sub(account.paid_in - account.got_back),
+                None => asked.map(|deposit| deposit.amount_fen.get()).sum(),
+            };
+        }
+    }
+
+    /// Returns the deposits of the newest amendment, as its withdrawal tells finance to.
+    pub(super) fn return_undone_deposits(&self, number: usize) {
+        let amendment = self.dir(number).manifest.amendment();
+        for deposit in amendment.into_iter().flat_map(|amendment| &amendment.changes.deposits) {
+            self.seen(number).cash.accounts.entry(deposit.sponsor_id).or_default().got_back +=
+                deposit.amount_fen.get();
+        }
+    }
+
+    /// Reads some of finance's files.
+    async fn export_with<T>(&self, number: usize, read: impl AsyncFn(&Source) -> Result<T>) -> Result<T> {
+        let dir = self.dir(number);
+        let treasury = self.treasury(dir)?;
+        let sources = treasury.money().sources();
+        self.command(async |connected| {
+            let (event, now) = admin::event::of_build(connected, dir.manifest.build).await?;
+            let cash = cash::read(&*sources.kv, dir).await?;
+            let source = Source {
+                manifest: dir.manifest.clone(),
+                name: dir.name(),
+                language: Language::English,
+                csv_language: Language::English,
+                timezone: timezone(&dir.manifest.timezone),
+                kv: Arc::clone(&sources.kv),
+                queue: Arc::clone(&sources.queue),
+                is_running: event.is_some_and(|event| event.accepts_opens(now)),
+                has_backend: cash.way() != Some(Way::ByHand),
+                cash,
+                now,
+            };
+            read(&source).await
+        })
+        .await
+    }
+
+    /// Reads the sponsors' statements, and records what they say is still there.
+    pub(super) async fn read_statements(&self, number: usize) -> Result<Vec<Statement>> {
+        let issue = async |source: &Source| {
+            let views = ViewCounts::default();
+            sponsor::issue(source, &views, &mut Register::default(), Path::new(""), None)
+                .await
+                .map_err(unread)
+        };
+        let statements = self.export_with(number, issue).await?;
+        for statement in &statements {
+            let shares = statement.money.shares;
+            let unpaid = shares.payouts.map(|it| it.unreleased.get() + it.owed.get() + it.sending.get());
+            let rest = statement.returns.due_fen.get() + shares.left.fen.get() + unpaid.unwrap_or(0);
+            self.seen(number).cash.accounts.entry(statement.money.sponsor_id).or_default().stated_rest = rest;
+        }
+        Ok(statements)
+    }
+
+    /// Pays the list of winners, unless finance remembers that it has.
+    pub(super) async fn pay_by_hand(&self, number: usize) -> Result<()> {
+        let build = self.dir(number).manifest.build;
+        if self.outside().history.paid(|paid| paid.by == PaidBy::Hand && paid.id.purse.tag == build.tag()) > 0
+        {
+            return Ok(());
+        }
+        let list = async |source: &Source| {
+            let mut winners =
+                Winners::begin(&*source.kv, &*source.queue, &source.manifest).await.map_err(unread)?;
+            let mut won: BTreeMap<Login, u64> = BTreeMap::new();
+            while let Some(rows) = winners.next_page().await.map_err(unread)? {
+                rows.iter().for_each(|row| *won.entry(row.login()).or_default() += row.amount.get());
+            }
+            Ok(won)
+        };
+        for (user, fen) in self.export_with(number, list).await? {
+            self.outside().pay(PaidBy::Hand, PurseId::of(build, &user).order(0), user, Fen::new(fen));
+        }
+        Ok(())
+    }
+
+    /// Transfers what the statements call due, and books it.
+    pub(super) async fn transfer_refunds(&self, number: usize) -> Result<()> {
+        for statement in self.read_statements(number).await? {
+            let (sponsor_id, due) = (statement.money.sponsor_id, statement.returns.due_fen);
+            if due.is_zero() {
+                continue;
+            }
+            self.seen(number).cash.accounts.entry(sponsor_id).or_default().got_back += due.get();
+            let reference = format!("T-{}", time::elapsed_ms());
+            self.book_cash(number, &Booking::Transferred { sponsor_id, fen: Some(due), reference }).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn book_cash(&self, number: usize, booking: &Booking) -> Result<()> {
+        let treasury = self.treasury(self.dir(number))?;
+        self.command(async |connected| {
+            let plan = treasury.plan_booking(connected, booking).await?;
+            treasury.book(connected, &plan, REASON).await
+        })
+        .await
+    }
+
+    /// Files the tax of the months that are over. Before a deletion, it files the current one too.
+    pub(super) async fn file_tax(&self, number: usize, is_last: bool) -> Result<()> {
+        let rate = TaxRate::try_from(TAX_HUNDREDTHS_OF_PERCENT).expect("a rate");
+        let filed: Vec<String> = self.seen(number).cash.tax_returns.keys().cloned().collect();
+        let export = async |source: &Source| {
+            let mut months = tax::months(source).await.map_err(unread)?;
+            months.extend(filed.iter().map(|month| month.parse::<tax::Month>().expect("a month")));
+            let mut exported = Vec::new();
+            for month in months {
+                exported.push(tax::sums(source, month, rate).await.map_err(unread)?);
+            }
+            Ok(exported)
+        };
+        for sums in
+            self.export_with(number, export).await?.into_iter().filter(|it| it.is_month_over || is_last)
+        {
+            let first = TaxReturn { filed: sums.tax_fen, last_exported: sums.tax_fen };
+            self.seen(number).cash.tax_returns.entry(sums.month).or_insert(first).last_exported =
+                sums.tax_fen;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn pass_month(&self) -> Done {
+        let zone = &self.dir(0).manifest.timezone;
+        let began = |at| admin::text::month_began(at, zone).context(ErrorKind::Other, "finding the month");
+        skip_to(began(began(now())?.plus(DAY * MONTH_DAYS))?.plus(DAY)).await;
+        for number in self.before(Phase::Finished) {
+            self.file_tax(number, false).await?;
+        }
+        Ok(Some("its tax is filed".to_owned()))
+    }
+}

@@ -1,0 +1,107 @@
+//! An advised export. The bank sees only the files that reach the outbox, and pays only their new lines.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::payout::export::{OrderFile, bounds};
+use admin::money::payout::session::PayoutSession;
+use payment::payout::file::export::Listed;
+use payment::payout::id::OrderId;
+use ticket::money::Fen;
+use ticket::user::Login;
+use world::UnixMs;
+use world::disk::Disk;
+
+use super::launches::folder;
+use super::{Done, Operator};
+use crate::env::time;
+
+const EXTENSION: &str = "json";
+
+type Line = (OrderId, Login, Fen, UnixMs, bool);
+
+struct LinesFile<'a> {
+    lines: Vec<Line>,
+    disk: &'a dyn Disk,
+    path: &'a Path,
+    is_disk_full: bool,
+}
+
+impl OrderFile for LinesFile<'_> {
+    fn add(&mut self, order: &Listed) -> Result<()> {
+        self.lines.push((order.id, order.payee, order.amount, order.made_ms, order.is_new));
+        Ok(())
+    }
+
+    fn publish(self) -> Result<()> {
+        if self.is_disk_full {
+            return Err(OpError::new(ErrorKind::Refused, "the disk is full"));
+        }
+        let bytes = serde_json::to_vec(&self.lines).expect("lines are JSON");
+        self.disk.publish(self.path, &bytes).context(ErrorKind::Other, "writing the orders")
+    }
+}
+
+fn outbox(number: usize) -> PathBuf {
+    folder(number).join("outbox")
+}
+
+impl Operator {
+    /// Runs `payout export`, or writes the file with the number `again`. Finance takes every file to the bank, also
+    /// that of a command which was killed afterwards.
+    pub(super) async fn export_as_advised(&mut self, number: usize, again: Option<u32>) -> Done {
+        self.disk.mount().create_dir_all(&outbox(number)).context(ErrorKind::Other, "making the outbox")?;
+        let exported =
+            self.in_session(number, async |session| self.export_once(session, number, again).await).await;
+        let lines = self.empty_outbox(number)?;
+        let words = self.give_to_bank(number, &lines);
+        exported.map(|()| words)
+    }
+
+    async fn export_once(
+        &self,
+        session: &PayoutSession<'_>,
+        number: usize,
+        again: Option<u32>,
+    ) -> Result<()> {
+        let disk = &self.disk.mount();
+        if disk.list(&outbox(number)).is_ok_and(|names| !names.is_empty()) {
+            return Ok(());
+        }
+        let out = outbox(number).join(time::elapsed_ms().to_string()).with_extension(EXTENSION);
+        if let Some(again) = again {
+            return session.export_again(session.plan_export_again(again, &out).await?, &out).await;
+        }
+        let plan = session.plan_export(bounds(session.settings(), None, None)?, &out).await?;
+        let is_disk_full = self.is_disk_full.load(Ordering::Relaxed);
+        let file = LinesFile { lines: Vec::new(), disk, path: plan.kept_path(disk)?, is_disk_full };
+        let exported =
+            session.export(&plan, file, || self.is_disk_full.store(false, Ordering::Relaxed)).await;
+        exported.map(drop)
+    }
+
+    /// Takes the files out of the outbox, and returns their new lines.
+    fn empty_outbox(&self, number: usize) -> Result<Vec<Listed>> {
+        let disk = self.disk.mount();
+        let doing = "reading the outbox";
+        let mut new = Vec::new();
+        for name in disk.list(&outbox(number)).context(ErrorKind::Other, doing)? {
+            let path = outbox(number).join(name);
+            if path.extension().is_some_and(|extension| extension == EXTENSION) {
+                let bytes = disk.read(&path).context(ErrorKind::Other, doing)?;
+                let lines: Vec<Line> = serde_json::from_slice(&bytes).context(ErrorKind::Other, doing)?;
+                let listed = |(id, payee, amount, made_ms, is_new): Line| Listed {
+                    id,
+                    payee,
+                    amount,
+                    made_ms,
+                    is_new,
+                };
+                new.extend(lines.into_iter().map(listed).filter(|line| line.is_new));
+            }
+            disk.remove(&path).context(ErrorKind::Other, doing)?;
+        }
+        Ok(new)
+    }
+}

@@ -1,0 +1,113 @@
+//! What an event takes over from the last one, and what it keeps when the cluster changes: holds, the way of paying, and
+//! the language of its files.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use tests::{DevCluster, eventually, program, run};
+
+use super::cells;
+use super::desk::{Desk, FINISH, LAUNCH};
+
+impl Desk {
+    /// Returns a figure of `payout status` for one build.
+    fn payouts(&self, build: &str, figure: &str) -> Value {
+        self.json(&format!("payout status --build {build}"))["builds"][0][figure].take()
+    }
+
+    fn cluster_file(&self) -> String {
+        fs::read_to_string(Path::new(self.cluster.dir()).join("cluster.toml")).expect("a file")
+    }
+}
+
+/// Returns the text of a dev cluster's file, with the back end `file` in place of its wallet.
+fn by_file(with_wallet: &str) -> String {
+    let (before, wallet) = with_wallet.split_once("[payout]\n").expect("a back end");
+    let after = wallet.find("\n[").map_or("", |end| &wallet[end..]);
+    format!("{before}[payout]\nbackend = \"file\"\n{after}").replace(", \"payer\"", "")
+}
+
+#[test]
+fn a_lasting_hold_outlives_its_event_and_a_launch_names_the_others() {
+    let desk = Desk::at(DevCluster::up());
+    desk.types(LAUNCH).expect(0);
+    let first = [701, 702].map(|user| desk.win(user));
+    desk.types("payout hold 701 --build build --reason bot --yes").expect(0);
+    desk.types("payout hold 702 --build build --reason bot --lasting --yes").says(0, &["every other event"]);
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+
+    desk.rename_event("next");
+    desk.types(&LAUNCH.replace("--build build", "--build next"))
+        .says(0, &["will pay (701)", "lasting hold (702)"]);
+    let second = [701, 702].map(|user| desk.win(user));
+    eventually("the free user is paid", || {
+        desk.types("reconcile run --build next --release");
+        let status = desk.types("payout status --build next -o json");
+        let is_done = status.code == 0 && {
+            let own = &status.json()["builds"][0];
+            own["paid_fen"] == second[0] && own["held_fen"] == second[1]
+        };
+        is_done.then_some(())
+    });
+
+    desk.types("payout unhold 702 --build next --reason appeal --yes").expect(0);
+    eventually("both events pay the freed user", || {
+        let is_paid = desk.payouts("build", "paid_fen") == first[1] && desk.payouts("next", "held_fen") == 0;
+        is_paid.then_some(())
+    });
+    assert_eq!(desk.payouts("build", "held_fen"), first[0]);
+}
+
+#[test]
+fn released_money_that_no_bank_has_had_can_go_to_a_wallet() {
+    let mut desk = Desk::at(DevCluster::up());
+    let with_wallet = desk.cluster_file();
+    desk.cluster.reconfigure(&with_wallet, &by_file(&with_wallet));
+    desk.types(LAUNCH).expect(0);
+    let won = desk.win(1);
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+
+    desk.cluster.reconfigure(&desk.cluster_file(), &with_wallet);
+    desk.types("payout reroute --build build --yes").says(0, &["has not left", "wallet"]);
+    assert_eq!(desk.json("payout reroute --build build --yes")["changed"], false);
+    desk.types(FINISH).says(0, &["has paid all"]);
+    assert_eq!(desk.payouts("build", "paid_fen"), won);
+}
+
+#[test]
+fn what_a_wallet_has_not_paid_goes_by_file_once_the_wallet_is_gone() {
+    let mut desk = Desk::at(DevCluster::up());
+    desk.types(LAUNCH).expect(0);
+    let won = [1, 2].map(|user| desk.win(user));
+    desk.types("payout hold 2 --build build --reason bot --yes").expect(0);
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+    assert_eq!(desk.payouts("build", "paid_fen"), won[0]);
+
+    let with_wallet = desk.cluster_file();
+    desk.cluster.reconfigure(&with_wallet, &by_file(&with_wallet));
+    desk.types("payout unhold 2 --build build --reason appeal --yes").expect(0);
+    assert_eq!(desk.json("event show")["next"]["command"], "payout reroute");
+    desk.paste_next().expect(0);
+    assert_eq!(desk.json("payout export --build build --out orders.xlsx --yes")["listed"]["fen"], won[1]);
+    desk.answer("orders.xlsx", "paid");
+    desk.types("payout import result.xlsx --build build --yes").expect(0);
+    desk.types(FINISH).says(0, &["has paid all"]);
+}
+
+#[test]
+fn finances_workbooks_have_the_language_of_the_budgets() {
+    let desk = Desk::at(DevCluster::up());
+    let mut init = Command::new(program());
+    run(init.args(["plan", "init", "zh", "--xlsx", "--lang", "zh"]).current_dir(desk.folder.path()))
+        .expect(0);
+    desk.types("event launch --budget zh/budget.xlsx --build build --start-in 0 --slot 600 --yes").expect(0);
+    let first_header = |file: &str| cells::read(&desk.file(file))[0].1[0][0].clone();
+
+    desk.types(&format!("{FINISH} --grace 0")).expect(0);
+    assert_eq!(first_header("closing/winners.xlsx"), "红包编号");
+    assert!(fs::read_to_string(desk.file("closing/ledger.csv")).unwrap().contains("debit_yuan"));
+    desk.types("export winners --build build --out english.xlsx --lang en").expect(0);
+    assert_eq!(first_header("english.xlsx"), "packet_id");
+}
