@@ -5,6 +5,7 @@
 //!   hongbao/cash/<build>/paid-by-hand
 //!   hongbao/cash/<build>/transferred/<sponsor>/<digest of the reference>
 //!   hongbao/cash/<build>/taken-back/<sponsor>/<digest of the reference>
+//!   hongbao/cash/<build>/omitted/<time of the export>
 //!   hongbao/cash/<build>/unnumbered-file/<time>
 //!   hongbao/cash/<build>/refund                              the date of the refund
 //!   hongbao/cash/<build>/lapse/<time>                        written before that money lapses
@@ -27,6 +28,7 @@ use ticket::money::{Fen, Tally};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
+use crate::payout::id::OrderId;
 use crate::payout::mandate::Scope;
 use crate::payout::settings::Backend;
 use crate::refund::Shares;
@@ -117,6 +119,12 @@ pub enum Fact {
         made_ms: UnixMs,
     },
     BankFile(BankFile),
+    /// The bank file with this digest leaves out these orders of a failed export, so they still count as new.
+    Omitted {
+        made_ms: UnixMs,
+        file: Digest,
+        orders: Vec<OrderId>,
+    },
     /// An earlier version has written a bank file, which may list the orders of a failed export. Only a node writes this.
     UnnumberedFile {
         at_ms: UnixMs,
@@ -143,6 +151,7 @@ impl Fact {
             Fact::TakenBack(settlement) => of("taken-back", settlement),
             Fact::Export { made_ms } => format!("export/{}", made_ms.0),
             Fact::BankFile(file) => format!("file/{:010}", file.number),
+            Fact::Omitted { made_ms, .. } => format!("omitted/{}", made_ms.0),
             Fact::UnnumberedFile { at_ms } => format!("unnumbered-file/{}", at_ms.0),
             Fact::Refund {} => "refund".to_owned(),
             Fact::Lapse { at_ms, .. } => format!("lapse/{}", at_ms.0),
@@ -159,7 +168,7 @@ impl Fact {
     /// Returns the grant under which a step makes this entry, without an approval of its own.
     pub fn scope(&self) -> Option<Scope> {
         match self {
-            Fact::Export { .. } | Fact::BankFile(_) => Some(Scope::Export),
+            Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) => Some(Scope::Export),
             Fact::Lapse { .. } => Some(Scope::Lapse),
             _ => None,
         }
@@ -243,6 +252,11 @@ impl CashBook {
         }
     }
 
+    /// Returns true if the book was begun at the launch, and has no date of the refund yet.
+    pub fn lacks_refund(&self) -> bool {
+        self.get(&way_name(0)).is_some() && self.booked_ms(&Fact::Refund {}).is_none()
+    }
+
     /// Returns the time at which an entry was booked.
     pub fn booked_ms(&self, fact: &Fact) -> Option<UnixMs> {
         self.get(&fact.name()).map(|entry| entry.booked_ms)
@@ -286,6 +300,19 @@ impl CashBook {
             _ => None,
         };
         self.0.values().filter_map(unwritten).collect()
+    }
+
+    /// Returns the orders of failed exports that the newest bank file has left out, unless a restore came after it.
+    pub fn omitted_orders(&self, restored_ms: Option<UnixMs>) -> BTreeSet<OrderId> {
+        let Some(newest) = self.bank_files().last() else { return BTreeSet::new() };
+        let mut entries = self.entries().into_iter().rev().take_while(|entry| {
+            restored_ms < Some(entry.booked_ms) && !matches!(entry.fact, Fact::UnnumberedFile { .. })
+        });
+        let omitted = entries.find_map(|entry| match &entry.fact {
+            Fact::Omitted { file, orders, .. } if *file == newest.digest => Some(orders),
+            _ => None,
+        });
+        omitted.into_iter().flatten().copied().collect()
     }
 
     /// Returns what is left of `returned`, the refunded and lapsed money of one sponsor or, without one, of all.

@@ -52,6 +52,7 @@ pub fn record_prefixes(build: BuildId) -> Vec<String> {
         control::exposures_key(build),
         control::instant_key(build),
         control::key_list_key(build),
+        crate::payout::held_ids::key(build),
         mandate_key(build),
     ];
     prefixes.extend(journal_key_prefixes(build));

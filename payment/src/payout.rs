@@ -13,6 +13,7 @@
 //! and the back ends (crate `providers`).
 
 pub mod file;
+pub mod held_ids;
 pub mod lasting;
 pub mod log;
 pub mod mandate;

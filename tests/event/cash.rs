@@ -248,3 +248,23 @@ fn a_launch_is_refused_if_the_daily_limit_spreads_a_prize_past_the_deadline() {
     desk.types(LAUNCH).says(7, &["5.00 yuan over 25 days", "set payout.deadline_days to 24"]);
     desk.types("event show").expect(3);
 }
+
+#[test]
+fn an_order_of_a_failed_export_stays_new_while_its_user_is_held() {
+    let desk = Desk::that_pays_by_file();
+    desk.types(LAUNCH).expect(0);
+    let won = [1, 2].map(|user| desk.win(user));
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+    let export = "payout export --build build --new --yes --out";
+    fs::rename(desk.file("build/payouts"), desk.file("log")).unwrap();
+    fs::write(desk.file("build/payouts"), "").unwrap();
+    desk.types(&format!("{export} one.csv")).expect(1);
+    fs::remove_file(desk.file("build/payouts")).unwrap();
+    fs::rename(desk.file("log"), desk.file("build/payouts")).unwrap();
+
+    desk.types("payout hold 2 --build build --reason bot --yes").expect(0);
+    assert_eq!(desk.json(&format!("{export} one.csv"))["listed"]["fen"], won[0]);
+    desk.types("payout unhold 2 --build build --reason appeal --yes").expect(0);
+    assert_eq!(desk.json(&format!("{export} two.csv"))["listed"]["fen"], won[1]);
+    assert_eq!(desk.json(&format!("{export} three.csv"))["listed"]["count"], 0);
+}

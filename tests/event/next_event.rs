@@ -34,13 +34,13 @@ fn a_lasting_hold_outlives_its_event_and_a_launch_names_the_others() {
     let desk = Desk::at(DevCluster::up());
     desk.types(LAUNCH).expect(0);
     let first = [701, 702].map(|user| desk.win(user));
-    desk.types("payout hold 701 --build build --reason bot --yes").expect(0);
+    desk.types("payout hold 701 703 --build build --reason bot --yes").expect(0);
     desk.types("payout hold 702 --build build --reason bot --lasting --yes").says(0, &["every other event"]);
     desk.types(&format!("{FINISH} --grace 0")).expect(6);
 
     desk.rename_event("next");
     desk.types(&LAUNCH.replace("--build build", "--build next"))
-        .says(0, &["will pay (701)", "lasting hold (702)"]);
+        .says(0, &["will pay (701, 703)", "lasting hold (702)"]);
     let second = [701, 702].map(|user| desk.win(user));
     eventually("the free user is paid", || {
         desk.types("reconcile run --build next --release");

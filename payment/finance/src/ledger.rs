@@ -195,6 +195,7 @@ struct Journal<'a> {
     /// of the cash book keeps its reference, and so stays a transaction of its own.
     sums: Option<BTreeMap<SumKey, u64>>,
     balances: Balances,
+    lapsed: BTreeMap<BatchId, BTreeMap<Date, i128>>,
     totals: BTreeMap<Kind, u64>,
     written: u64,
     last_date: Date,
@@ -221,6 +222,7 @@ impl<'a> Journal<'a> {
             sink,
             sums: (!detail).then(BTreeMap::new),
             balances: Balances::new(),
+            lapsed: BTreeMap::new(),
             totals: BTreeMap::new(),
             written: 0,
             last_date: Date::MIN,
@@ -345,6 +347,7 @@ impl<'a> Journal<'a> {
             let (kind, amount) = match &entry.fact {
                 Fact::Way { .. }
                 | Fact::Export { .. }
+                | Fact::Omitted { .. }
                 | Fact::BankFile(_)
                 | Fact::UnnumberedFile { .. }
                 | Fact::Refund {}
@@ -356,16 +359,19 @@ impl<'a> Journal<'a> {
             let settlement = entry.fact.settlement();
             let date = self.date(entry.booked_ms)?;
             let mut undivided = amount;
-            for batch in &self.source.manifest.batches {
-                if settlement.is_some_and(|settlement| settlement.sponsor_id != batch.sponsor_id) {
-                    continue;
+            // Money that was due on that day comes first, so that a later lapse changes no earlier transfer.
+            for until in [date, Date::MAX] {
+                let batches = self.source.manifest.batches.iter();
+                for batch in
+                    batches.filter(|batch| settlement.is_none_or(|own| own.sponsor_id == batch.sponsor_id))
+                {
+                    let empty = Transaction::sum(date, kind, batch.batch, Fen::ZERO);
+                    let amount = undivided.min(self.owed(empty.debit(), batch.batch, until));
+                    undivided = undivided.checked_sub(amount).expect("it is the lesser");
+                    let reference =
+                        settlement.map(|settlement| settlement.reference.clone()).unwrap_or_default();
+                    self.add(Transaction { amount, reference, ..empty })?;
                 }
-                let empty = Transaction::sum(date, kind, batch.batch, Fen::ZERO);
-                let owed = -self.balances.get(&empty.debit()).copied().unwrap_or_default();
-                let amount = undivided.min(Fen::new(u64::try_from(owed).unwrap_or_default()));
-                undivided = undivided.checked_sub(amount).expect("it is the lesser");
-                let reference = settlement.map(|settlement| settlement.reference.clone()).unwrap_or_default();
-                self.add(Transaction { amount, reference, ..empty })?;
             }
             if !undivided.is_zero() {
                 return Err(damaged(format!(
@@ -378,6 +384,14 @@ impl<'a> Journal<'a> {
         Ok(())
     }
 
+    /// Returns what an account of a batch owes, without the money that lapsed after a day.
+    fn owed(&self, account: Account, batch: BatchId, until: Date) -> Fen {
+        let lapsed = self.lapsed.get(&batch).into_iter().flatten();
+        let later: i128 = lapsed.filter(|(date, _)| until < **date).map(|(_, fen)| fen).sum();
+        let owed = -self.balances.get(&account).copied().unwrap_or_default() - later;
+        Fen::new(u64::try_from(owed).unwrap_or_default())
+    }
+
     fn add(&mut self, transaction: Transaction) -> Result<()> {
         let Transaction { date, kind, batch, amount, .. } = transaction;
         if amount.is_zero() {
@@ -387,6 +401,9 @@ impl<'a> Journal<'a> {
             return Err(damaged(format!("the books hold money of batch {batch}, which the plan lacks")));
         }
         post(&mut self.balances, &transaction);
+        if kind == Kind::Lapsed {
+            *self.lapsed.entry(batch).or_default().entry(date).or_default() += i128::from(amount.get());
+        }
         let total = self.totals.entry(kind).or_default();
         *total = total.checked_add(amount.get()).ok_or_else(|| damaged("the books' amounts overflow"))?;
         self.last_date = self.last_date.max(date);

@@ -25,7 +25,7 @@ impl Winner {
         self.told_by_sponsor.values().sum()
     }
 
-    /// Returns the least and the most that this user can have kept of one sponsor's money.
+    /// Returns the minimum and the maximum that this user can have kept of one sponsor's money.
     fn kept_of(&self, sponsor: u32) -> [u64; 2] {
         let own = self.told_by_sponsor.get(&sponsor).copied().unwrap_or(0);
         [self.kept.saturating_sub(self.told() - own), own.min(self.kept)]
@@ -86,12 +86,12 @@ fn check_sponsors(event: &SeenEvent, winners: &BTreeMap<Login, Winner>, findings
     let mut all_spent = 0;
     for (sponsor, SponsorAccount { paid_in, got_back, stated_rest }) in &event.cash.accounts {
         let spent = i128::from(*paid_in) - i128::from(*got_back) - i128::from(*stated_rest);
-        let [least, most] =
+        let [minimum, maximum] =
             [0, 1].map(|bound| winners.values().map(|winner| winner.kept_of(*sponsor)[bound]).sum::<u64>());
-        findings.must((i128::from(least)..=i128::from(most)).contains(&spent), None, || {
+        findings.must((i128::from(minimum)..=i128::from(maximum)).contains(&spent), None, || {
             format!(
                 "sponsor {sponsor} paid in {paid_in} fen for build {build}, got back {got_back}, and has {stated_rest} \
-                 left, but the winners have {least} to {most}"
+                 left, but the winners have {minimum} to {maximum}"
             )
         });
         all_spent += spent;

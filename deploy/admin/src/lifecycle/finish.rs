@@ -176,7 +176,7 @@ impl<'a> Procedure<'a> {
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
                 return Ok(FinishOutcome::Waiting(wait));
             }
-            if !self.money.is_refunded().await? {
+            if !self.money.is_refunded().await? || self.treasury().cash_book().await?.lacks_refund() {
                 self.step("refunding the sponsors");
                 Box::pin(self.money.refund_and_record(self.connected)).await?;
             }

@@ -2,6 +2,7 @@
 
 use kvsvr::api::Kv;
 use payment::cash::{CashBook, Way};
+use payment::payout::settings::Settings;
 use ticket::id::BuildId;
 
 use super::next::Remains;
@@ -49,7 +50,12 @@ pub(super) async fn read(
         Err(error) if error.kind == ErrorKind::Denied => Overdue::default(),
         overdue => overdue?,
     };
-    let mut wait = Wait::of_payouts(payouts, overdue, report.backend, report.now_ms);
+    let identity = connected.cluster.payout.as_ref().and_then(Settings::identity);
+    // Another wallet or merchant is as good as none.
+    let backend = report.backend.filter(|_| {
+        identity.is_none() || payouts.mandate.terms().check_identity(identity.as_deref()).is_ok()
+    });
+    let mut wait = Wait::of_payouts(payouts, overdue, backend, report.now_ms);
     if let Some(Wait::Payouts { cause: cause @ Unpaid::BankAnswer, .. }) = &mut wait {
         match has_unsent_orders(kv, build, directory).await {
             Ok(true) => *cause = Unpaid::Export,

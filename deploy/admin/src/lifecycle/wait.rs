@@ -72,7 +72,7 @@ impl Unpaid {
                 Command::PayoutStatus.with(["--stuck"])
             }
             Unpaid::Paused => Command::PayoutStatus.into(),
-            Unpaid::Export => Command::PayoutExport.with(["--out", "orders.xlsx"]),
+            Unpaid::Export => Command::PayoutExport.with(["--out", "orders.xlsx", "--new"]),
             Unpaid::BankAnswer | Unpaid::BackEndAnswer => Command::PayoutImport.with(["result.xlsx"]),
             Unpaid::ExpiredOrders => Command::PayoutClose.into(),
             Unpaid::Reroute => Command::PayoutReroute.into(),
@@ -101,7 +101,7 @@ impl Unpaid {
                  results as result.xlsx, and run"
             }
             Unpaid::Reroute => {
-                "The cluster no longer has their back end. Put it back, or pay them by file with"
+                "The cluster no longer has their back end. Put it back, run `hongbao payout readdress` if it has only moved, or pay them by file with"
             }
             Unpaid::Extension(_) => "The deadline passed before they were paid. To let payers go on, run",
             Unpaid::Lapse => {

@@ -112,6 +112,7 @@ fn describe(plan: &BookingPlan, build: &BuildDir) -> String {
         Fact::Way { way, .. } if plan.revises_terms => format!("the money that has not left is paid {way}"),
         Fact::Way { way, .. } => format!("its winners are paid {way}, and finance has paid none of them"),
         Fact::Export { .. }
+        | Fact::Omitted { .. }
         | Fact::BankFile(_)
         | Fact::UnnumberedFile { .. }
         | Fact::Refund {}

@@ -6,20 +6,23 @@ pub(crate) mod lasting;
 
 use std::time::Duration;
 
+use access::records;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::hold::{HoldRequest, HoldStep, USERS_PER_REQUEST, check_build, check_reason};
 use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::payout::command::PurseCommand;
+use payment::payout::held_ids::{self, HeldIds};
 use payment::payout::id::PurseId;
 use payment::payout::purse::hold::Review;
 use payment::payout::store;
+use ticket::control::FORMAT;
 use ticket::id::BuildId;
 use ticket::user::Login;
 use world::{Clock, UnixMs};
 
 use crate::context::{AdminContext, parse_json};
-use crate::peers::upgraded::CAMPAIGNS;
+use crate::peers::upgraded::{CAMPAIGNS, CASH};
 
 /// Time by which a decision may lie ahead of this node's clock. One at the end of time could never be replaced.
 const AHEAD_MAX: Duration = Duration::from_secs(3_600);
@@ -49,10 +52,29 @@ async fn take(admin: &AdminContext, build: BuildId, step: HoldStep, request: Hol
     if !(is_lasting && step == HoldStep::Hold) {
         execute(kv, &commands).await?;
     }
+    if step == HoldStep::Hold
+        && let Err(error) = keep_ids(kv, build, &users).await
+    {
+        tracing::warn!(%error, "the users are held, but the next launch may not name them");
+    }
     let verb = if step == HoldStep::Hold { "held" } else { "no longer held" };
     let mut notes = vec![format!("users of build {build} {verb}: {}", commands.len())];
     notes.extend((in_every_build > 0).then(|| format!("users {verb} in every event: {in_every_build}")));
     journal::note(notes);
+    Ok(())
+}
+
+/// Records the ids of held users, as far as there is room.
+async fn keep_ids(kv: &dyn Kv, build: BuildId, users: &[Login]) -> Result<()> {
+    let key = held_ids::key(build);
+    let seen = records::get::<HeldIds>(kv, &key).await?;
+    let known = seen.as_ref().map_or(&[][..], |seen| &seen.record.users);
+    let new = users.iter().filter(|user| !known.contains(user));
+    let users: Vec<Login> = known.iter().chain(new).take(held_ids::USERS_MAX).copied().collect();
+    if users.len() > known.len() && CASH.is_recorded(kv).await? {
+        let revision = seen.map(|seen| seen.revision);
+        records::compare_and_set(kv, &key, revision, &HeldIds { format: FORMAT, users }, Vec::new()).await?;
+    }
     Ok(())
 }
 

@@ -35,7 +35,7 @@ pub(crate) async fn begin(kv: &dyn Kv, build: BuildId, way: Way, now: UnixMs) ->
 
 /// Dates the refund of an event that has had a cash book since its launch. Only the first date counts.
 pub(crate) async fn date_refund(kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<()> {
-    if CashBook::read(kv, build).await?.get(&way_name(0)).is_some() {
+    if CashBook::read(kv, build).await?.lacks_refund() {
         write(kv, build, &Fact::Refund {}, Vec::new(), now).await?;
     }
     Ok(())
@@ -109,7 +109,9 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
         Fact::Transferred(settlement) | Fact::TakenBack(settlement) => {
             return check_settlement(settlement).map(|()| Vec::new());
         }
-        Fact::Export { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => return Ok(Vec::new()),
+        Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => {
+            return Ok(Vec::new());
+        }
         Fact::Refund {} | Fact::UnnumberedFile { .. } => return refused("only a node makes that entry"),
         _ if has_mandate => {
             return refused("hongbao has begun to pay this event meanwhile: see `hongbao payout status`");
@@ -146,6 +148,7 @@ fn describe(fact: &Fact, before: Option<Way>) -> String {
             format!("pay the winners {way}{before}, on the asker's word that finance has paid none of them")
         }
         Fact::Export { .. } => "begin an export".to_owned(),
+        Fact::Omitted { orders, .. } => format!("leave {} orders for a later file", orders.len()),
         Fact::Lapse { .. } => "begin a lapse".to_owned(),
         Fact::Refund {} | Fact::UnnumberedFile { .. } => fact.name(),
         Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),

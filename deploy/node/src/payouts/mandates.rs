@@ -104,7 +104,7 @@ impl Mandates {
             };
             let Plan { revision, effect } = self.plan(seen, request, asker, now).await?;
             let change = match effect {
-                Effect::None(mandate) => return Ok(Update::Keep((mandate, Vec::new(), false))),
+                Effect::None(mandate) => return Ok(Update::Keep((mandate, None))),
                 Effect::Change(change) => change,
             };
             if request.revision.is_some_and(|meant| meant != revision.unwrap_or(ABSENT)) {
@@ -113,17 +113,16 @@ impl Mandates {
             Ok(Update::Write {
                 record: change.next.clone(),
                 conditions,
-                outcome: (change.next, change.notes, true),
+                outcome: (change.next, Some(change.notes)),
             })
         };
-        let (mandate, notes, is_changed) =
-            records::update(&*self.kv, &key, ATTEMPTS_MAX, decide, contended).await?;
+        let (mandate, notes) = records::update(&*self.kv, &key, ATTEMPTS_MAX, decide, contended).await?;
         // Only the first report ends the grant. A delayed copy may arrive during a later export.
         let is_exported = matches!(&request.step, PayoutStep::Finish { scope: Scope::Export, end } if end.outcome == Outcome::Done);
-        if is_exported && is_changed {
+        if is_exported && notes.is_some() {
             cash::after_export(&*self.kv, request.build, now).await?;
         }
-        journal::note(notes);
+        journal::note(notes.unwrap_or_default());
         Ok(mandate)
     }
 

@@ -37,17 +37,33 @@ pub struct Contents {
     pub payable: Option<Arc<BTreeSet<Login>>>,
     /// The times of orders that an interrupted export has stored, and that no file has listed. They count as new.
     pub unwritten: BTreeSet<UnixMs>,
+    /// Such orders that a later file has left out.
+    pub omitted: BTreeSet<OrderId>,
 }
 
 impl From<Bounds> for Contents {
     fn from(bounds: Bounds) -> Contents {
-        Contents { bounds, is_new_only: false, payable: None, unwritten: BTreeSet::new() }
+        Contents {
+            bounds,
+            is_new_only: false,
+            payable: None,
+            unwritten: BTreeSet::new(),
+            omitted: BTreeSet::new(),
+        }
     }
 }
 
 impl Contents {
     pub fn includes(&self, order: &Listed) -> bool {
         (order.is_new || !self.is_new_only) && self.can_pay(&order.payee)
+    }
+
+    pub fn is_unwritten(&self, id: OrderId, made_ms: UnixMs) -> bool {
+        self.unwritten.contains(&made_ms) || self.omitted.contains(&id)
+    }
+
+    pub fn has_unwritten(&self) -> bool {
+        !self.unwritten.is_empty() || !self.omitted.is_empty()
     }
 
     fn can_pay(&self, user: &Login) -> bool {
@@ -162,7 +178,9 @@ impl<'a> MandatedPurses<'a> {
     fn part(&self, purse: &Purse, contents: &Contents) -> Part {
         let bounds = contents.bounds;
         let owed = purse.sums().owed;
-        let is_unwritten = |order: &Order| contents.unwritten.contains(&order.made_ms);
+        let is_unwritten = |order: &Order| {
+            purse.open_order().is_some_and(|(id, _)| contents.is_unwritten(id, order.made_ms))
+        };
         match purse.open_order() {
             _ if unfinished(purse).is_zero() => Part::Finished,
             Some((_, order)) if !order.by_file => Part::WithPayer,

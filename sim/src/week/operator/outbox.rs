@@ -48,7 +48,7 @@ fn outbox(number: usize) -> PathBuf {
 }
 
 impl Operator {
-    /// Runs `payout export`, or writes the file with the number `again`. Finance takes every file to the bank, also
+    /// Runs `payout export --new`, or writes the file with the number `again`. Finance takes every file to the bank, also
     /// that of a command which was killed afterwards.
     pub(super) async fn export_as_advised(&mut self, number: usize, again: Option<u32>) -> Done {
         self.disk.mount().create_dir_all(&outbox(number)).context(ErrorKind::Other, "making the outbox")?;
@@ -73,7 +73,7 @@ impl Operator {
         if let Some(again) = again {
             return session.export_again(session.plan_export_again(again, &out).await?, &out).await;
         }
-        let plan = session.plan_export(bounds(session.settings(), None, None)?, &out).await?;
+        let plan = session.plan_new_export(bounds(session.settings(), None, None)?, &out).await?;
         let is_disk_full = self.is_disk_full.load(Ordering::Relaxed);
         let file = LinesFile { lines: Vec::new(), disk, path: plan.kept_path(disk)?, is_disk_full };
         let exported =

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use access::records;
 use kvsvr::api::Kv;
+use payment::payout::held_ids::{self, HeldIds};
 use payment::payout::id::PurseId;
 use payment::payout::{lasting, store};
+use ticket::user::Login;
 use world::text::grouped;
 
 use crate::error::Result;
@@ -15,7 +17,7 @@ use crate::text::title_of;
 
 /// Users who are named in each warning.
 const NAMED_MAX: usize = 20;
-/// Holds that are looked up for those names. Only the purse of a user who has won tells the id.
+/// Purses that are read for ids which the record lacks.
 const LOOKED_UP_MAX: usize = 1_000;
 
 fn list(mut names: Vec<String>, count: usize) -> String {
@@ -37,9 +39,14 @@ pub(super) async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
         let mut ending = store::held(kv, last.build).await.map_err(store_error)?;
         ending.retain(|purse| !carried.contains(purse));
         let count = ending.len();
+        let recorded = records::get::<HeldIds>(kv, &held_ids::key(last.build)).await?;
+        let mut users: BTreeSet<Login> =
+            recorded.into_iter().flat_map(|recorded| recorded.record.users).collect();
+        users.retain(|user| ending.contains(&PurseId::of(last.build, user)));
         ending.truncate(LOOKED_UP_MAX);
         let purses = store::purses(kv, &ending).await.map_err(store_error)?;
-        let names = purses.iter().flatten().map(|purse| shown(purse.release.login)).collect();
+        users.extend(purses.iter().flatten().map(|purse| purse.release.login));
+        let names = users.into_iter().map(shown).collect();
         if count > 0 {
             warnings.push(format!(
                 "event {} held {} users, whom this event will pay ({}); to stop that, repeat their `hongbao payout \

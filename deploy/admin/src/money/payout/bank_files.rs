@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use kvsvr::api::Kv;
 use payment::cash::{BankFile, CashBook, Fact};
-use payment::payout::file::export::Listed;
+use payment::payout::file::export::{Contents, Listed};
 use payment::payout::file::signature;
+use payment::payout::id::OrderId;
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
 use payment::payout::store::{self, Purses};
@@ -31,6 +32,8 @@ use crate::money::release::store_error;
 use crate::security::people::MoneyStep;
 
 const FOLDER: &str = "bank-files";
+/// Orders that one entry of the cash book names.
+const OMITTED_MAX: usize = 5_000;
 
 /// The open orders that an export has read.
 #[derive(Default)]
@@ -90,10 +93,11 @@ pub(crate) async fn has_unsent_orders(
     let book = CashBook::read(kv, build).await?;
     let restored_ms = payment::restored::read(kv, build).await?.map(|restored| restored.restored_ms);
     let unwritten = book.unwritten_orders(restored_ms);
+    let omitted = book.omitted_orders(restored_ms);
     let is_undelivered =
         |file: &BankFile| directory.is_some_and(|dir| dir.disk.exists(&undelivered_mark(dir, file.digest)));
     let undelivered = book.bank_files().last().filter(is_undelivered);
-    if unwritten.is_empty() && undelivered.is_none() {
+    if unwritten.is_empty() && omitted.is_empty() && undelivered.is_none() {
         return Ok(false);
     }
     let is_unsent = |made_ms: UnixMs| {
@@ -103,7 +107,7 @@ pub(crate) async fn has_unsent_orders(
     let mut purses = Purses::new(kv, build);
     while let Some(page) = purses.next_page().await.map_err(store_error)? {
         let mut open = page.iter().filter(|purse| purse.hold.is_none()).filter_map(Purse::open_order);
-        if open.any(|(_, order)| order.by_file && is_unsent(order.made_ms)) {
+        if open.any(|(id, order)| order.by_file && (is_unsent(order.made_ms) || omitted.contains(&id))) {
             return Ok(true);
         }
     }
@@ -162,9 +166,47 @@ impl PayoutSession<'_> {
         noted.map_err(|error| error.if_unknown("repeat the command, which is safe"))
     }
 
-    /// Gives a kept file its number.
-    pub(super) async fn number(&self, number: u32, kept: &Path, seen: &Seen) -> Result<()> {
+    /// Returns the open orders that failed exports have stored, also those of held users.
+    pub(super) async fn unwritten_ids(&self, contents: &Contents) -> Result<BTreeSet<OrderId>> {
+        let mut ids = BTreeSet::new();
+        let mut purses = Purses::new(&*self.treasury.money().sources().kv, self.build.manifest.build);
+        while contents.has_unwritten()
+            && let Some(page) = purses.next_page().await.map_err(store_error)?
+        {
+            let open = page.iter().filter_map(Purse::open_order);
+            ids.extend(
+                open.filter(|(id, order)| order.by_file && contents.is_unwritten(*id, order.made_ms))
+                    .map(|(id, _)| id),
+            );
+        }
+        Ok(ids)
+    }
+
+    /// Gives a kept file its number. It lacks the `omitted` orders of failed exports.
+    pub(super) async fn number(
+        &self,
+        number: u32,
+        kept: &Path,
+        seen: &Seen,
+        omitted: BTreeSet<OrderId>,
+    ) -> Result<()> {
         let digest = seal::digest(&*self.build.disk, kept)?;
+        if omitted.len() > OMITTED_MAX {
+            let message = format!(
+                "this file would leave out {} orders of a failed export, and at most {OMITTED_MAX} can wait for a later \
+                 one: add their users to --payees, or free them",
+                omitted.len()
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        if !omitted.is_empty() {
+            self.note(Fact::Omitted {
+                made_ms: self.purses.now(),
+                file: digest,
+                orders: Vec::from_iter(omitted),
+            })
+            .await?;
+        }
         let mark = undelivered_mark(self.build, digest);
         self.build
             .disk

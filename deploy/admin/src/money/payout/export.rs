@@ -105,8 +105,12 @@ impl PayoutSession<'_> {
     pub async fn plan_export(&self, contents: impl Into<Contents>, path: &Path) -> Result<ExportPlan> {
         let book = self.treasury.cash_book().await?;
         let number = self.next_file_number(&book, path).await?;
-        let contents =
-            Contents { unwritten: book.unwritten_orders(self.purses.restored_ms()), ..contents.into() };
+        let restored_ms = self.purses.restored_ms();
+        let contents = Contents {
+            unwritten: book.unwritten_orders(restored_ms),
+            omitted: book.omitted_orders(restored_ms),
+            ..contents.into()
+        };
         seal::check_replaceable(&*self.build.disk, path, &self.build.signer)?;
         let outlook = self.purses.export_outlook(contents.clone()).await;
         let outlook = outlook.map_err(|error| self.failure(error).of_read())?;
@@ -172,10 +176,15 @@ impl PayoutSession<'_> {
         let mut new = Tally::default();
         let mut repeated = Tally::default();
         let mut seen = Seen::default();
+        let mut omitted = self.unwritten_ids(&plan.contents).await?;
         let mut listing = self.purses.listing();
         while let Some(mut page) = listing.next_page().await.map_err(|error| self.failure(error))? {
             for order in &mut page {
-                order.is_new |= plan.contents.unwritten.contains(&order.made_ms);
+                let was_unwritten = plan.contents.is_unwritten(order.id, order.made_ms);
+                order.is_new |= was_unwritten;
+                if plan.contents.includes(order) {
+                    omitted.remove(&order.id);
+                }
                 seen.add(order, plan.contents.includes(order));
             }
             for order in page.iter().filter(|order| plan.contents.includes(order)) {
@@ -189,7 +198,7 @@ impl PayoutSession<'_> {
         self.keep_images(&is_exported).await?;
         file.publish()?;
         if let Some(number) = plan.number {
-            self.number(number, &plan.kept_path, &seen).await?;
+            self.number(number, &plan.kept_path, &seen, omitted).await?;
         }
         let digest = self.deliver(&plan.kept_path, &plan.path, key)?;
         Ok(SignedFile { new, repeated, digest })

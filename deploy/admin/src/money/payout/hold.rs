@@ -131,12 +131,14 @@ pub fn check_reason(reason: &str) -> Result<()> {
 
 /// Refuses lasting holds for more users than an activation can copy.
 pub fn check_lasting_users(users: usize) -> Result<()> {
-    ErrorKind::Invalid.unless(users <= lasting::USERS_MAX, || {
-        format!(
+    if users > lasting::USERS_MAX {
+        let message = format!(
             "{users} users would have a lasting hold, and at most {} can: hold these in each event, without --lasting",
             lasting::USERS_MAX
-        )
-    })
+        );
+        return Err(OpError::new(ErrorKind::Invalid, message));
+    }
+    Ok(())
 }
 
 /// Checks that a build has books in this cluster. A hold in any other would only seem to stop payments.

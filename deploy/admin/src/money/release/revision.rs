@@ -125,7 +125,8 @@ impl Case<'_> {
     /// Returns the back end that pays the rest; `None` if it stays.
     fn next_way(&self) -> Result<Option<Settings>> {
         let wanted = self.configured.map_or(Backend::File, |settings| settings.backend);
-        if wanted == self.terms.backend {
+        let identity = self.configured.and_then(Settings::identity);
+        if wanted == self.terms.backend && self.terms.check_identity(identity.as_deref()).is_ok() {
             return Ok(None);
         }
         if self.terms.backend != Backend::File {
@@ -156,7 +157,7 @@ impl Case<'_> {
         if self.history.is_final {
             let message = "the deadline is final, because money has lapsed or was settled by file after it, and \
                            payers could pay that again: pay the rest with `hongbao payout export`";
-            let export = Command::PayoutExport.of(self.terms.build).with(["--out", "orders.xlsx"]);
+            let export = Command::PayoutExport.of(self.terms.build).with(["--out", "orders.xlsx", "--new"]);
             return Err(OpError::new(ErrorKind::Refused, message).advising(export));
         }
         let time = |at| local_time(at, self.timezone);
@@ -271,12 +272,16 @@ impl Treasury {
         configured: Option<&Settings>,
         of_nodes: Option<Backend>,
     ) -> Result<()> {
-        ErrorKind::Conflict.unless(configured.map(|own| own.backend) == of_nodes, || {
-            "the nodes have another [payout] than this cluster.toml: get the current file".to_owned()
-        })?;
-        ErrorKind::Refused.unless(store::knows_cash(self.kv()).await?, || {
-            "not all nodes run a version of hongbao that can change the way; upgrade and start them all first".to_owned()
-        })
+        if configured.map(|own| own.backend) != of_nodes {
+            let message = "the nodes have another [payout] than this cluster.toml: get the current file";
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
+
+        if !store::knows_cash(self.kv()).await? {
+            let message = "not all nodes run a version of hongbao that can change the way; upgrade and start them all first";
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(())
     }
 
     async fn history(&self, terms: &Terms) -> Result<History> {

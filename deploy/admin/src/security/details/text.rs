@@ -47,7 +47,12 @@ impl Details {
 
     fn changed_values(&self, changes: &Changes, timezone: &str) -> Vec<String> {
         let mut lines: Vec<String> = self.batch_changes.iter().map(BatchChange::describe).collect();
-        lines.extend(changes.deposits.iter().map(words::deposit));
+        lines.extend(
+            changes
+                .deposits
+                .iter()
+                .map(|deposit| format!("{}; approve only if it has arrived", words::deposit(deposit))),
+        );
         for change in &changes.terms {
             let is_batch = matches!(TermName::parse(&change.what), Some(TermName::Batch { .. }));
             if !is_batch || self.batch_changes.is_empty() {

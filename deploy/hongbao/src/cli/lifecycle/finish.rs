@@ -31,7 +31,7 @@ use ticket::money::plain_yuan;
 use world::disk::{Disk, RealDisk};
 use world::text::printable;
 
-use super::next::{archive_in, command_line, delete_command, remains_sentence};
+use super::next::{archive_in, command_line, remains_sentence};
 use super::terminal::{Common, Terminal, approval_step};
 use crate::cli::catch_up;
 use crate::cli::event::{duration, in_ms, standing};
@@ -327,7 +327,7 @@ impl FinishArgs {
         shown["taxes"] = json!(taxes);
         shown["files"] = json!(files);
         shown["unreleased_fen"] = json!(remains.unreleased);
-        shown["next_command"] = json!(delete_command(&self.place.build, &archive_file) + &options);
+        shown["next_command"] = json!(next_line);
         shown["next"] = json!(shell::hint::advise(next, Some(&self.place.build)));
         let winners = winners_sentence(plan, remains, build.manifest.tax_rate().is_some());
         let due = |it: &tax::Exported| {

@@ -33,10 +33,6 @@ pub(super) fn finish_command(build: &Path, event: &str) -> String {
     format!("hongbao event finish --build {} --out {}", quoted(build), closing_folder(event))
 }
 
-pub(super) fn delete_command(build: &Path, archive: &Path) -> String {
-    format!("hongbao event delete --build {} --archive {}", quoted(build), quoted(archive))
-}
-
 /// Returns the place of an event's archive among the files of `event finish`.
 pub(super) fn archive_in(out: &Path, event: &str) -> PathBuf {
     out.join(format!("{event}.hba"))

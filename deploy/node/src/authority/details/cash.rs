@@ -15,7 +15,7 @@ impl Facts {
             Fact::Way { way, .. } => {
                 Kind::Reroute.with([way_figure(*way).replacing(self.way.map(way_figure))])
             }
-            Fact::Export { .. } | Fact::BankFile(_) => Kind::Export.with([]),
+            Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) => Kind::Export.with([]),
             Fact::UnnumberedFile { .. } | Fact::Refund {} | Fact::Lapse { .. } => Kind::Other.with([]),
             Fact::PaidByHand { fen } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
             Fact::Transferred(settlement) => Kind::BookTransfer.with(self.settlement(settlement)),
