@@ -205,6 +205,7 @@ fn a_back_end_that_comes_later_never_pays_winners_whom_finance_was_told_to_pay()
     desk.types(FINISH).says(0, &["finance pays the winners"]);
     desk.types("reconcile run --build build --release").says(7, &["are paid by hand"]);
     assert_eq!(desk.json("payout by-hand --build build --yes")["entry"]["paid_by_hand"]["fen"], won);
+    assert_eq!(desk.json("event show")["paid_fen"], won);
     desk.types("payout reroute --build build --yes").says(7, &["has paid its winners by hand"]);
     desk.types(FINISH).says(0, &["No winner is left to pay"]);
     assert_eq!(desk.json("payout resume --yes")["builds"], serde_json::json!([]));

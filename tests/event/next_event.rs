@@ -39,8 +39,10 @@ fn a_lasting_hold_outlives_its_event_and_a_launch_names_the_others() {
     desk.types(&format!("{FINISH} --grace 0")).expect(6);
 
     desk.rename_event("next");
-    desk.types(&LAUNCH.replace("--build build", "--build next"))
-        .says(0, &["will pay (701, 703)", "lasting hold (702)"]);
+    let launched = desk.types(&LAUNCH.replace("--build build", "--build next")).expect(0);
+    for warning in ["will pay (701, 703)", "lasting hold (702)"] {
+        assert!(launched.err.contains(warning), "{}", launched.err);
+    }
     let second = [701, 702].map(|user| desk.win(user));
     eventually("the free user is paid", || {
         desk.types("reconcile run --build next --release");

@@ -16,6 +16,7 @@ use admin::money::deletion::{DAILY_LIMIT, Deletable, DeleteOutcome, DeleteReques
 use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::archive::Summary;
+use payment::cash::CashBook;
 use payment::deletion::{self, DeletionRecord, Totals};
 use ticket::control::FORMAT;
 use ticket::id::BuildId;
@@ -77,7 +78,8 @@ pub(crate) async fn delete(
     let Some(Deletable { summary, .. }) = judge(kv, build, request, now).await? else {
         return Ok(DeleteOutcome { changed: false });
     };
-    let Summary { event, totals, settled, .. } = summary;
+    let Summary { event, mut totals, settled, .. } = summary;
+    totals.paid = CashBook::read(kv, build).await?.paid_by_hand().unwrap_or(totals.paid);
     let archive = request.archive.id();
     let change = format!("event {event} (build {build}): ended -> deleted, with archive {archive}");
     let by = by.to_owned();

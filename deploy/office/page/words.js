@@ -332,7 +332,7 @@ export const WORDS = {
   journals_lag: ['Unopened packets of the last seconds may be missing.', '最近几秒内抢到但未拆开的红包可能尚未显示。'],
 
   'payout.off': ['This cluster only books credits. It pays nobody.', '本集群只记账，不付款。'],
-  'payout.not_begun': ['Finance has not begun to pay this event.', '财务尚未开始为本活动付款。'],
+  'payout.not_begun': ['Finance has not begun to pay this event through hongbao, or pays it by hand.', '财务尚未开始通过 hongbao 为本活动付款，或本活动由财务自行付款。'],
   'payout.not_released': ['Finance has released nothing to this user yet.', '财务尚未向该用户放款。'],
   'payout.unknown': ['The payments cannot be shown now.', '暂时无法查询付款情况。'],
   'payout.settled': ['All that finance has released is paid.', '已放款的金额均已到账。'],

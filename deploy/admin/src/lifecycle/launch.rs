@@ -15,6 +15,7 @@ use ticket::control::EventRecord;
 use ticket::digest::Digest;
 
 pub use self::directory::{Found, LaunchInputs, judge_existing, load_existing};
+pub use self::held::warnings as hold_warnings;
 pub use self::reuse::Refusal;
 pub use self::rules::{check_may_follow, check_timetable, check_vacant, nodes_per_zone};
 use super::payable::Demand;
@@ -97,7 +98,7 @@ impl<'a> Procedure<'a> {
             self.check_health().await?;
             let would = self.activate(options, true).await?;
             self.check_payable(&would.report, options)?;
-            for warning in held::warnings(&*self.money.sources().kv).await? {
+            for warning in hold_warnings(&*self.money.sources().kv).await? {
                 self.warn(&warning);
             }
             self.frontend.review(&self, &would.report).await?;

@@ -96,6 +96,7 @@ impl BookingArgs {
             "entry": plan.fact,
         });
         let end = match (plan.is_new, self.dry_run) {
+            (false, _) if matches!(plan.fact, Fact::Way { .. }) => "There is nothing to change.",
             (false, _) => "That is booked already.",
             (true, true) => DRY_RUN,
             (true, false) => {
@@ -110,7 +111,10 @@ fn describe(plan: &BookingPlan, build: &BuildDir) -> String {
     let sponsor = |id: &u32| build.manifest.sponsor_label(*id);
     match &plan.fact {
         Fact::Way { way, .. } if plan.revises_terms => format!("the money that has not left is paid {way}"),
-        Fact::Way { way, .. } => format!("its winners are paid {way}, and finance has paid none of them"),
+        Fact::Way { way, .. } if plan.is_new => {
+            format!("its winners are paid {way}, on your word that finance has paid none of them by hand")
+        }
+        Fact::Way { way, .. } => format!("its winners are paid {way}"),
         Fact::Export { .. }
         | Fact::Omitted { .. }
         | Fact::BankFile(_)

@@ -11,6 +11,7 @@ use admin::api::history::{
     AmendmentSummary, EventDetails, EventList, EventSummary, Funds, Paid, SponsorFunds, Stage,
 };
 use admin::error::{Context, ErrorKind, Result};
+use payment::cash::CashBook;
 use payment::deletion::{self, Deletion};
 use payment::events::is_refunded;
 use payment::payout::store;
@@ -143,7 +144,8 @@ impl Known {
         }
         let sums = store::sums(&*admin.kv, self.build).await.map_err(store_error)?;
         let batches: Vec<BatchBalances> = self.batches.values().copied().collect();
-        Ok((funds(&batches)?, Paid { paid_fen: sums.paid, lapsed_fen: sums.lapsed }))
+        let by_hand = CashBook::read(&*admin.kv, self.build).await?.paid_by_hand();
+        Ok((funds(&batches)?, Paid { paid_fen: by_hand.unwrap_or(sums.paid), lapsed_fen: sums.lapsed }))
     }
 
     fn slots(&self) -> Vec<SlotWindow> {

@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use ticket::control::FORMAT;
 use ticket::money::Fen;
 use world::UnixMs;
-
-pub const FORMAT: u32 = 1;
 
 /// The figures of a statement that can change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

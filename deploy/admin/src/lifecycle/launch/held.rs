@@ -31,7 +31,7 @@ fn list(mut names: Vec<String>, count: usize) -> String {
 }
 
 /// Returns a warning about the holds that end with the last event, and one about those that last.
-pub(super) async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
+pub async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
     let lasting: Vec<_> = lasting::users(&lasting::read_all(kv).await?).collect();
     let mut warnings = Vec::new();
     if let Some(last) = records::event(kv).await?.map(|last| last.record) {
@@ -49,7 +49,7 @@ pub(super) async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
         let names = users.into_iter().map(shown).collect();
         if count > 0 {
             warnings.push(format!(
-                "event {} held {} users, whom this event will pay ({}); to stop that, repeat their `hongbao payout \
+                "event {} held {} users, whom this event will pay ({}); to stop that, repeat their `payout \
                  hold` with --lasting",
                 title_of(&last),
                 grouped(count as u64),

@@ -6,6 +6,7 @@
 //! Invariant: a step succeeds only after the books and the build directory have it. A refused one is not logged,
 //! so no restore puts it in force.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
@@ -82,6 +83,8 @@ pub struct HoldReport {
     pub users: u64,
     /// Users who were held before the step.
     pub held_before: u64,
+    /// Users who had a lasting hold before the step.
+    pub lasting_before: u64,
     /// Users to whom nothing is released. A mistyped id is one of them.
     pub without_purse: u64,
     pub owed: Tally,
@@ -190,10 +193,16 @@ impl Holds<'_> {
         check_build(self.kv, self.id()).await
     }
 
+    async fn begin_report(&self, users: &[Login]) -> Result<HoldReport> {
+        let lasting: BTreeSet<Login> = lasting::users(&lasting::read_all(self.kv).await?).collect();
+        let lasting_before = users.iter().filter(|user| lasting.contains(user)).count() as u64;
+        Ok(HoldReport { lasting_before, ..HoldReport::default() })
+    }
+
     /// Reads where the money of these distinct users is. It changes nothing.
     pub async fn plan(&self, step: HoldStep, users: &[Login]) -> Result<HoldReport> {
         self.check(step).await?;
-        let mut report = HoldReport::default();
+        let mut report = self.begin_report(users).await?;
         for some in users.chunks(USERS_PER_REQUEST) {
             let ids = self.purse_ids(some);
             self.count_held(&ids, &mut report).await?;
@@ -270,7 +279,7 @@ impl Holds<'_> {
             }
             self.check(step).await?;
             let now = payout::report(self.connected).await?.now_ms;
-            let mut report = HoldReport::default();
+            let mut report = self.begin_report(users).await?;
             for some in users.chunks(USERS_PER_REQUEST) {
                 let done = report.users;
                 let taken = self.take_batch(step, some, reason, now, &mut report).await;

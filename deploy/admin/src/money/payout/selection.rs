@@ -31,8 +31,10 @@ impl Selection {
         if self.is_named() && report.builds.is_empty() {
             let event = self.event.iter().map(|event| format!("event {event}"));
             let named: Vec<String> = event.chain(self.build.map(|build| format!("build {build}"))).collect();
-            let message =
-                format!("there are no payouts of {}: see `hongbao payout status`", named.join(" and "));
+            let message = format!(
+                "there are no payouts of {}: nothing is released yet, or finance pays by hand. `hongbao payout status` lists the others",
+                named.join(" and ")
+            );
             return Err(OpError::new(ErrorKind::NotFound, message));
         }
         Ok(report)

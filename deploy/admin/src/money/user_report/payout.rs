@@ -19,8 +19,7 @@ use world::UnixMs;
 use crate::connection::Connected;
 use crate::money::support::{Support, UserPayouts};
 
-const NOT_BEGUN: &str =
-    "Finance has not begun to pay this event: a treasurer does that with `reconcile run --release`.";
+const NOT_BEGUN: &str = "Finance has not begun to pay this event through hongbao, or pays it by hand: `event show` names the next step.";
 const NOT_RELEASED: &str = "Finance has released nothing to this user yet.";
 
 /// All that the cluster knows about paying one user in one build.

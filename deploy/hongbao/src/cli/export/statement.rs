@@ -97,7 +97,7 @@ fn show(statements: &[Statement]) -> String {
         ])
     };
     table(
-        &["sponsor", "funded", "opened", "paid", "returned", "to transfer", "state", "number", "files"],
+        &["sponsor", "funded", "opened", "paid", "goes back", "to transfer", "state", "number", "files"],
         statements.iter().map(row),
     )
 }

@@ -19,6 +19,8 @@ use clap::Args;
 use finance::ledger::{self, LedgerKind};
 use finance::{tax, winners};
 use payment::archive::Archive;
+use payment::deletion::Totals;
+use payment::payout::lasting;
 use payment::reconcile::report::Accepted;
 use payment::reconcile::{FindingKind, Report};
 use serde_json::{Value, json};
@@ -329,7 +331,10 @@ impl FinishArgs {
         shown["unreleased_fen"] = json!(remains.unreleased);
         shown["next_command"] = json!(next_line);
         shown["next"] = json!(shell::hint::advise(next, Some(&self.place.build)));
-        let winners = winners_sentence(plan, remains, build.manifest.tax_rate().is_some());
+        let mut winners = winners_sentence(plan, remains, build.manifest.tax_rate().is_some());
+        if !remains.to_pay_by_hand.is_zero() && !lasting::read_all(kv).await?.is_empty() {
+            winners += " Some users have a lasting hold, which that list ignores; `payout reroute` lets hongbao pay, and hold them.";
+        }
         let due = |it: &tax::Exported| {
             let returns: Vec<String> =
                 crate::cli::export::tax::returns(it).map(|line| format!("\n  {line}")).collect();
@@ -341,7 +346,10 @@ impl FinishArgs {
             format!(
                 "{} is finished: {}",
                 printable(&build.name()),
-                crate::cli::archive::totals(archive.summary().totals)
+                crate::cli::archive::totals(Totals {
+                    paid: details.summary.paid.paid_fen,
+                    ..archive.summary().totals
+                })
             ),
             format!("  {}", files.join("\n  ")),
             format!("{winners}{}", due.concat()),

@@ -15,7 +15,7 @@ use admin::event::distribute::BuildDir;
 use admin::lifecycle::Procedure;
 use admin::lifecycle::launch::{
     Found, LaunchInputs, LaunchOptions, Refusal, Timing, check_id_is_new, check_may_follow, check_timetable,
-    check_vacant, judge_existing, load_existing, nodes_per_zone,
+    check_vacant, hold_warnings, judge_existing, load_existing, nodes_per_zone,
 };
 use admin::money::Money;
 use admin::money::release::{Followed, Progress};
@@ -165,7 +165,13 @@ async fn check_health(target: &Target, connected: &Connected) -> Result<()> {
     let caller = doctor::caller(target, connected)?;
     let checks = admin::doctor::examine_for_launch(connected, &caller, None).await;
     doctor::print_complaints(&checks);
-    checks.verdict()
+    checks.verdict()?;
+    let kv = admin::clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    // Not every role may read the books.
+    for warning in hold_warnings(&kv).await.unwrap_or_default() {
+        eprintln!("hongbao: warning: {}", printable(&warning));
+    }
+    Ok(())
 }
 
 /// Pays the winners until the event is over, and then prints the result of the whole command.

@@ -63,8 +63,8 @@ pub(super) fn remains_sentence(remains: Remains, timezone: &str, now: UnixMs) ->
     let Remains { unreleased, to_pay_by_hand, to_transfer, returns_until } = remains;
     if !unreleased.is_zero() {
         return format!(
-            "{unreleased} yuan are credited to winners, but neither paid nor refunded. If they cannot be released, \
-             go on with `refund show`, and delete the event with --accept unreleased."
+            "{unreleased} yuan are credited to winners, but neither paid nor refunded. The next command pays them. \
+             If a finding keeps it from that, go on with `refund show`, and delete the event with --accept unreleased."
         );
     }
     let tasks = [(to_pay_by_hand, "paid to winners by hand"), (to_transfer, "transferred to sponsors")];

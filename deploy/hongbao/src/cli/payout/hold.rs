@@ -74,7 +74,7 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let holds = Holds { connected: &connected, kv: &kv, build: &build };
     let event = &build.manifest.event;
-    let name = build.name();
+    let name = build.title();
     let list = match list {
         Some(UserList { users, summary }) => {
             let known = holds.known(&users).await?;
@@ -136,16 +136,25 @@ fn describe(
     };
     let count = if step == HoldStep::Lift { report.held_before } else { report.users };
     let noun = if count == 1 { "user" } else { "users" };
-    let others =
-        if step == HoldStep::HoldLasting { ", and in every other event until they are freed" } else { "" };
+    let others = if step == HoldStep::HoldLasting {
+        ", and in every other event that hongbao pays, until they are freed"
+    } else {
+        ""
+    };
     let mut lines = vec![format!("{verb} {} {noun} in {event}{others}", grouped(count))];
     let unchanged = match step {
         HoldStep::Hold | HoldStep::HoldLasting => ("held before", report.held_before),
         HoldStep::Lift => {
-            ("not held, so freed earlier or mistyped (case matters)", report.users - report.held_before)
+            ("not held in this event, or mistyped (case matters)", report.users - report.held_before)
         }
     };
-    for (what, count) in [unchanged, ("with nothing released so far", report.without_purse)] {
+    let lasting = match step {
+        HoldStep::Lift => "with a lasting hold, so also freed in every other event",
+        HoldStep::Hold | HoldStep::HoldLasting => "with a lasting hold before",
+    };
+    for (what, count) in
+        [unchanged, (lasting, report.lasting_before), ("with nothing released so far", report.without_purse)]
+    {
         lines.extend((count > 0).then(|| format!("{what}: {}", grouped(count))));
     }
     match pending {
