@@ -1,4 +1,4 @@
-//! What sponsors' banks and the tax office saw of one event, in a week whose operator follows advice. Amounts are fen.
+//! The sponsors' bank accounts and the tax returns of one event, in a week with advice. Amounts are fen.
 
 use std::collections::{BTreeMap, BTreeSet};
 

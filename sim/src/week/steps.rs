@@ -217,7 +217,7 @@ const OPENINGS: &[(u32, &[Step])] = {
     ]
 };
 
-/// What happens around an operator who follows advice.
+/// The episodes around an operator who follows advice.
 const ADVISED_EPISODES: &[(u32, &[Step])] = {
     use Step::*;
     &[

@@ -40,7 +40,7 @@ const LATE_ONE_IN: u32 = 10;
 /// Time that payers get before the clocks jump.
 const PAYERS_WORK_FOR: Duration = Duration::from_secs(1);
 
-/// What the operator does after a command.
+/// The operator's next move after a command.
 enum Then {
     AskAgain,
     WaitUntil(UnixMs),

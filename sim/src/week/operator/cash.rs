@@ -132,7 +132,8 @@ impl Operator {
     /// Transfers what the statements call due, and books it.
     pub(super) async fn transfer_refunds(&self, number: usize) -> Result<()> {
         for statement in self.read_statements(number).await? {
-            let (sponsor_id, due) = (statement.money.sponsor_id, statement.returns.due_fen);
+            let sponsor_id = statement.money.sponsor_id;
+            let due = statement.returns.due_fen;
             if due.is_zero() {
                 continue;
             }
