@@ -7,7 +7,9 @@
 //! holds one page, and the sums of each batch and day.
 
 mod beancount;
+mod file;
 mod lapses;
+mod months;
 mod postings;
 
 use std::collections::BTreeMap;
@@ -23,34 +25,20 @@ use payment::refund;
 use payment::row::RowState;
 use serde::Serialize;
 use sheet::error::WriteError;
-use sheet::table::{Cell, Column, FileKind, Layout, TableFile, TextFile};
+use sheet::table::FileKind;
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
 use ticket::money::Fen;
 use world::UnixMs;
 
-use self::beancount::Names;
+use self::file::{LedgerFile, Line};
 use self::lapses::Lapses;
+pub use self::months::ClosedMonths;
+use self::months::{Heading, Posted, Sum};
 pub use self::postings::Kind;
 use self::postings::{Account, Balances, PaidPart, Transaction, paid_parts, post};
 use crate::error::{Result, damaged};
-use crate::headers;
 use crate::source::Source;
-
-const LAYOUT: Layout = Layout {
-    sheet: "ledger",
-    columns: &[
-        Column { name: "transaction", width: 12 },
-        Column { name: "date", width: 12 },
-        Column { name: "kind", width: 10 },
-        Column { name: "account", width: 52 },
-        Column { name: "debit_yuan", width: 14 },
-        Column { name: "credit_yuan", width: 14 },
-        Column { name: "sponsor", width: 24 },
-        Column { name: "reference", width: 34 },
-        Column { name: "user", width: 30 },
-    ],
-};
 
 #[derive(Clone, Copy, Debug)]
 pub enum LedgerKind {
@@ -126,8 +114,29 @@ impl Totals {
     }
 }
 
-/// Writes the ledger: with `detail` a transaction for each packet and payment, else sums by batch and day.
-pub async fn export(source: &Source, out: &Path, kind: LedgerKind, detail: bool) -> Result<Exported> {
+/// A complete ledger whose file has not appeared yet.
+pub struct Draft {
+    file: LedgerFile,
+    balances: Balances,
+    exported: Exported,
+}
+
+impl Draft {
+    pub fn publish(self) -> Result<Exported> {
+        self.file.publish(&self.balances)?;
+        Ok(self.exported)
+    }
+}
+
+/// Writes the ledger: with `detail` a transaction for each packet and payment, else sums by batch and day. It adds the
+/// past months to `closed`, which the caller keeps before it publishes the file.
+pub async fn draft(
+    source: &Source,
+    closed: &mut ClosedMonths,
+    out: &Path,
+    kind: LedgerKind,
+    detail: bool,
+) -> Result<Draft> {
     let before = Totals::read(source).await?;
     let mut journal = Journal::create(source, out, kind, detail)?;
     journal.add_deposits()?;
@@ -136,7 +145,6 @@ pub async fn export(source: &Source, out: &Path, kind: LedgerKind, detail: bool)
     journal.add_refunds(&before.accounts, last_open)?;
     journal.add_payouts().await?;
     journal.add_cash_book()?;
-    journal.write_sums()?;
 
     let equals_books = before == Totals::read(source).await?;
     let closing = if equals_books { before.balances(source) } else { Balances::new() };
@@ -145,24 +153,19 @@ pub async fn export(source: &Source, out: &Path, kind: LedgerKind, detail: bool)
     {
         return Err(damaged(format!(
             "the postings of {} differ from the books",
-            journal.names.account(*account)
+            journal.file.names.account(*account)
         )));
     }
+    journal.write_sums(closed)?;
     let exported = Exported {
         file: out.display().to_string(),
-        transactions: journal.written,
+        transactions: journal.file.transactions,
         totals_fen: journal.totals.clone(),
         equals_books,
         event_running: source.is_running,
         amendments: AmendmentSummary::all(&source.manifest),
     };
-    journal.publish(&closing)?;
-    Ok(exported)
-}
-
-enum Sink {
-    Table(TableFile),
-    Beancount(TextFile),
+    Ok(Draft { file: journal.file, balances: closing, exported })
 }
 
 /// Date, kind, debited and credited batch, and reference.
@@ -189,42 +192,30 @@ fn first_deposit(manifest: &Manifest, batch: &BatchEntry) -> Option<Fen> {
 struct Journal<'a> {
     source: &'a Source,
     batches: BTreeMap<BatchId, &'a BatchEntry>,
-    names: Names,
-    sink: Sink,
-    /// Fen that wait to be written as sums; `None` if every transaction is written at once. Each amendment and each entry
-    /// of the cash book keeps its reference, and so stays a transaction of its own.
-    sums: Option<BTreeMap<SumKey, u64>>,
+    file: LedgerFile,
+    /// True if every transaction is written at once.
+    detail: bool,
+    /// Fen of each sum. Each amendment and each entry of the cash book keeps its reference, and so stays a transaction
+    /// of its own.
+    sums: BTreeMap<SumKey, u64>,
     balances: Balances,
     lapsed: BTreeMap<BatchId, BTreeMap<Date, i128>>,
     totals: BTreeMap<Kind, u64>,
-    written: u64,
     last_date: Date,
 }
 
 impl<'a> Journal<'a> {
     fn create(source: &'a Source, out: &Path, kind: LedgerKind, detail: bool) -> Result<Journal<'a>> {
         let manifest = &source.manifest;
-        let names = Names::of(manifest);
-        let sink = match kind {
-            LedgerKind::Table(kind) => {
-                Sink::Table(headers::create(out, kind, LAYOUT, source.language_of(kind))?)
-            }
-            LedgerKind::Beancount => {
-                let mut file = TextFile::create(out)?;
-                file.add(&names.openings(manifest, &source.name))?;
-                Sink::Beancount(file)
-            }
-        };
         Ok(Journal {
             source,
             batches: manifest.batches.iter().map(|batch| (batch.batch, batch)).collect(),
-            names,
-            sink,
-            sums: (!detail).then(BTreeMap::new),
+            file: LedgerFile::create(source, out, kind)?,
+            detail,
+            sums: BTreeMap::new(),
             balances: Balances::new(),
             lapsed: BTreeMap::new(),
             totals: BTreeMap::new(),
-            written: 0,
             last_date: Date::MIN,
         })
     }
@@ -254,10 +245,7 @@ impl<'a> Journal<'a> {
     fn add_amendments(&mut self) -> Result<()> {
         for amendment in &self.source.manifest.amendments {
             let date = self.date(amendment.made_ms)?;
-            if let Sink::Beancount(file) = &mut self.sink {
-                let note = self.names.note(date, &AmendmentSummary::of(amendment));
-                file.add(&note)?;
-            }
+            self.file.note(date, &AmendmentSummary::of(amendment))?;
             for deposit in &amendment.changes.deposits {
                 let sum = Transaction::sum(date, Kind::Funded, deposit.batch, deposit.amount_fen);
                 self.add(Transaction { reference: amendment.id.to_string(), ..sum })?;
@@ -333,12 +321,9 @@ impl<'a> Journal<'a> {
     fn add_paid_part(&mut self, part: PaidPart, user: &str) -> Result<()> {
         let kind = if part.returns.is_some() { Kind::Returned } else { Kind::Paid };
         let sum = Transaction::sum(self.date(part.at)?, kind, part.batch, part.amount);
-        match part.returns.filter(|_| self.sums.is_some()) {
-            Some(paid_ms) => {
-                self.add(Transaction { reference: format!("paid on {}", self.date(paid_ms)?), ..sum })
-            }
-            None => self.add(Transaction { reference: part.order.to_string(), user: user.to_owned(), ..sum }),
-        }
+        let paid_on = part.returns.map(|paid_ms| self.date(paid_ms)).transpose()?;
+        let transaction = Transaction { reference: part.order.to_string(), user: user.to_owned(), ..sum };
+        self.add_to_sum(transaction, paid_on.map(|date| format!("paid on {date}")).unwrap_or_default())
     }
 
     /// Adds what finance has paid itself, on the days on which it was booked.
@@ -393,7 +378,14 @@ impl<'a> Journal<'a> {
     }
 
     fn add(&mut self, transaction: Transaction) -> Result<()> {
-        let Transaction { date, kind, batch, amount, .. } = transaction;
+        // A packet's and an order's transactions have a user, and are added up without their ids.
+        let reference =
+            if transaction.user.is_empty() { transaction.reference.clone() } else { String::new() };
+        self.add_to_sum(transaction, reference)
+    }
+
+    fn add_to_sum(&mut self, transaction: Transaction, reference_of_sum: String) -> Result<()> {
+        let Transaction { date, kind, batch, to, amount, .. } = transaction;
         if amount.is_zero() {
             return Ok(());
         }
@@ -407,63 +399,53 @@ impl<'a> Journal<'a> {
         let total = self.totals.entry(kind).or_default();
         *total = total.checked_add(amount.get()).ok_or_else(|| damaged("the books' amounts overflow"))?;
         self.last_date = self.last_date.max(date);
-        // A packet's and an order's transactions have a user, and are added up without their ids.
-        let reference =
-            if transaction.user.is_empty() { transaction.reference.clone() } else { String::new() };
-        match &mut self.sums {
-            // It is a part of the total, so it fits.
-            Some(sums) => {
-                *sums.entry((date, kind, [batch, transaction.to], reference)).or_default() += amount.get()
+        // It is a part of the total, so it fits.
+        *self.sums.entry((date, kind, [batch, to], reference_of_sum)).or_default() += amount.get();
+        if !self.detail {
+            return Ok(());
+        }
+        let [debit, credit] = self.accounts(&transaction);
+        self.file.add(&Line {
+            date,
+            kind,
+            debit: &debit,
+            credit: &credit,
+            amount,
+            sponsor: &self.batches[&batch].sponsor,
+            reference: &transaction.reference,
+            user: &transaction.user,
+        })
+    }
+
+    fn accounts(&self, transaction: &Transaction) -> [String; 2] {
+        [transaction.debit(), transaction.credit()].map(|account| self.file.names.account(account))
+    }
+
+    /// Writes the sums. A ledger with details gets only the corrections, which it moves out of their closed months.
+    fn write_sums(&mut self, closed: &mut ClosedMonths) -> Result<()> {
+        let mut books = Vec::new();
+        for ((date, kind, batches @ [batch, to], reference), fen) in std::mem::take(&mut self.sums) {
+            let [debit, credit] =
+                self.accounts(&Transaction { to, ..Transaction::sum(date, kind, batch, Fen::ZERO) });
+            let heading = Heading { date, kind, batches, reference, debit, credit };
+            books.push(Sum { heading, sponsor: self.batches[&batch].sponsor.clone(), fen: fen.into() });
+        }
+        let now = self.source.now;
+        for Posted { sum, corrects_on } in closed.post(books, now, self.date(now)?) {
+            let Heading { date, reference, .. } = &sum.heading;
+            let remarked = |remark: String| format!("{remark} {reference}").trim_end().to_owned();
+            match corrects_on {
+                None if self.detail => {}
+                None => self.file.add_sum(&sum, *date, sum.fen, reference)?,
+                Some(day) => {
+                    if self.detail {
+                        let reference = remarked(format!("booked on {day}"));
+                        self.file.add_sum(&sum, *date, sum.fen.saturating_neg(), &reference)?;
+                    }
+                    self.file.add_sum(&sum, day, sum.fen, &remarked(format!("corrects {date}")))?;
+                }
             }
-            None => self.write(&transaction)?,
         }
         Ok(())
-    }
-
-    fn write_sums(&mut self) -> Result<()> {
-        for ((date, kind, [batch, to], reference), fen) in self.sums.take().unwrap_or_default() {
-            self.write(&Transaction { to, reference, ..Transaction::sum(date, kind, batch, Fen::new(fen)) })?;
-        }
-        Ok(())
-    }
-
-    fn write(&mut self, transaction: &Transaction) -> Result<()> {
-        self.written += 1;
-        let sponsor = &self.batches[&transaction.batch].sponsor;
-        let table = match &mut self.sink {
-            Sink::Table(table) => table,
-            Sink::Beancount(file) => {
-                let text = self.names.transaction(transaction, sponsor);
-                return Ok(file.add(&text)?);
-            }
-        };
-        let date = transaction.date.to_string();
-        let amount = transaction.amount;
-        for (account, debit, credit) in
-            [(transaction.debit(), amount, Fen::ZERO), (transaction.credit(), Fen::ZERO, amount)]
-        {
-            table.add(&[
-                Cell::Number(self.written),
-                Cell::Own(&date),
-                Cell::Own(transaction.kind.name()),
-                Cell::Own(&self.names.account(account)),
-                Cell::Yuan(debit),
-                Cell::Yuan(credit),
-                Cell::Text(sponsor),
-                Cell::Text(&transaction.reference),
-                Cell::Text(&transaction.user),
-            ])?;
-        }
-        Ok(())
-    }
-
-    fn publish(self, closing: &Balances) -> Result<()> {
-        let mut file = match self.sink {
-            Sink::Table(table) => return Ok(table.publish()?),
-            Sink::Beancount(file) => file,
-        };
-        let next_day = self.last_date.tomorrow().unwrap_or(Date::MAX);
-        file.add(&self.names.assertions(next_day, closing))?;
-        Ok(file.publish()?)
     }
 }

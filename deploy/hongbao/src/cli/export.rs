@@ -1,5 +1,6 @@
 //! `hongbao export`: files about an event's money, for finance and for sponsors. Nothing here changes the books.
 
+mod issued;
 mod ledger;
 mod source;
 mod statement;
@@ -23,6 +24,7 @@ use shell::language;
 use shell::output::Format;
 use world::text::Language;
 
+pub(super) use self::ledger::write_ledger;
 pub(super) use self::source::Origin;
 pub(super) use self::statement::write_statements;
 use super::dry_run;
@@ -95,8 +97,9 @@ pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
         ExportCommand::Tax(args) => tax::run(args, format).await,
         ExportCommand::Ledger { origin, out, detail } => {
             let kind = LedgerKind::of(&out).map_err(failure)?;
-            let source = Source { csv_language: csv_language(), ..origin.open().await? };
-            ledger::run(&source, &out, kind, detail, format).await
+            let (source, build) = origin.open_with_build().await?;
+            let source = Source { csv_language: csv_language(), ..source };
+            ledger::run(&source, &build, &out, kind, detail, format).await
         }
     }
 }

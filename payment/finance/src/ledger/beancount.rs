@@ -16,7 +16,8 @@ use ticket::manifest::Manifest;
 use ticket::money::plain_yuan;
 use world::text::one_line;
 
-use super::postings::{Account, Balances, Transaction};
+use super::file::Line;
+use super::postings::{Account, Balances};
 
 /// A date before every posting.
 const OPENED_ON: &str = "1900-01-01";
@@ -67,24 +68,10 @@ impl Names {
         let _ = writeln!(text, "{OPENED_ON} open {} CNY", self.account(Account::Cash));
         for batch in &manifest.batches {
             for account in Account::of_batch(batch.batch) {
-                let _ = writeln!(text, "{OPENED_ON} open {} CNY", self.account(account));
-                let _ = writeln!(text, "  sponsor: {}", quoted(&batch.sponsor));
+                text.push_str(&opening(&self.account(account), &batch.sponsor));
                 text.extend(batch.batch_code.as_ref().map(|code| format!("  batch: {}\n", quoted(code))));
             }
         }
-        text
-    }
-
-    pub fn transaction(&self, transaction: &Transaction, sponsor: &str) -> String {
-        let Transaction { date, kind, amount, reference, user, .. } = transaction;
-        let mut text = format!("\n{date} * {} {}\n", quoted(sponsor), quoted(kind.name()));
-        for (key, value) in [("reference", reference), ("user", user)] {
-            if !value.is_empty() {
-                let _ = writeln!(text, "  {key}: {}", quoted(value));
-            }
-        }
-        let _ = writeln!(text, "  {}  {amount} CNY", self.account(transaction.debit()));
-        let _ = writeln!(text, "  {}  -{amount} CNY", self.account(transaction.credit()));
         text
     }
 
@@ -110,6 +97,23 @@ impl Names {
         }
         text
     }
+}
+
+pub(super) fn opening(account: &str, sponsor: &str) -> String {
+    format!("{OPENED_ON} open {account} CNY\n  sponsor: {}\n", quoted(sponsor))
+}
+
+pub(super) fn transaction(line: &Line<'_>) -> String {
+    let Line { date, kind, debit, credit, amount, sponsor, reference, user } = line;
+    let mut text = format!("\n{date} * {} {}\n", quoted(sponsor), quoted(kind.name()));
+    for (key, value) in [("reference", reference), ("user", user)] {
+        if !value.is_empty() {
+            let _ = writeln!(text, "  {key}: {}", quoted(value));
+        }
+    }
+    let _ = writeln!(text, "  {debit}  {amount} CNY");
+    let _ = writeln!(text, "  {credit}  -{amount} CNY");
+    text
 }
 
 fn quoted(text: &str) -> String {

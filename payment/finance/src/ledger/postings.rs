@@ -23,7 +23,7 @@ use jiff::civil::Date;
 use payment::payout::id::OrderId;
 use payment::payout::purse::Purse;
 use payment::payout::purse::movement::Movement;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use ticket::id::BatchId;
 use ticket::money::Fen;
 use world::UnixMs;
@@ -43,7 +43,7 @@ impl Account {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     Funded,

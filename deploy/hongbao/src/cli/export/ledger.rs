@@ -3,23 +3,48 @@
 use std::path::Path;
 
 use admin::error::Result;
-use finance::ledger::{self, Exported, LedgerKind};
+use admin::event::distribute::BuildDir;
+use finance::ledger::{self, ClosedMonths, Exported, LedgerKind};
 use finance::source::Source;
+use payment::restored;
 use shell::output::{Format, print, table};
 use ticket::money::yuan;
 use world::text::grouped;
 
-use super::failure;
+use super::{failure, issued};
 use crate::cli::amendments;
+
+/// The file in a build directory that keeps the sums of past months.
+const CLOSED_MONTHS: &str = "payouts/ledger.json";
+
+/// Closes the past months, and writes the ledger.
+pub(crate) async fn write_ledger(
+    source: &Source,
+    build: &BuildDir,
+    out: &Path,
+    kind: LedgerKind,
+    detail: bool,
+) -> Result<Exported> {
+    let mut closed = ClosedMonths::default();
+    issued::read_all(build, CLOSED_MONTHS)?.into_iter().for_each(|months| closed.merge(months));
+    let draft = ledger::draft(source, &mut closed, out, kind, detail).await.map_err(failure)?;
+    // A restored cluster's books lack what happened after the snapshot. Not every reader may ask that.
+    let restored = restored::read(&*source.kv, source.manifest.build).await.unwrap_or_default();
+    if !restored.is_some_and(|restored| restored.is_behind()) {
+        issued::write(build, CLOSED_MONTHS, &closed, "the next ledger may change a past month");
+    }
+    draft.publish().map_err(failure)
+}
 
 pub(super) async fn run(
     source: &Source,
+    build: &BuildDir,
     out: &Path,
     kind: LedgerKind,
     detail: bool,
     format: Format,
 ) -> Result<()> {
-    let exported = ledger::export(source, out, kind, detail).await.map_err(failure)?;
+    let exported = write_ledger(source, build, out, kind, detail).await?;
     print(format, &exported, |exported| show(exported, &source.manifest.timezone))
 }
 

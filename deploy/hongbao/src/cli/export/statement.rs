@@ -3,34 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::Result;
 use admin::event::distribute::BuildDir;
 use finance::source::Source;
 use finance::sponsor::register::Register;
 use finance::sponsor::{self, Statement};
 use shell::output::{Format, print, table};
-use ticket::control::{decode, encode};
 use ticket::money::yuan;
 use ticket::view_counts::ViewCounts;
 
-use super::{check_books, failure};
+use super::{check_books, failure, issued};
 use crate::cli::dry_run;
 
 /// The file in a build directory that numbers its statements.
 const REGISTER: &str = "payouts/statements.json";
-
-fn read_register(build: &BuildDir) -> Result<Register> {
-    let mut register = Register::default();
-    for dir in [build].into_iter().chain(&build.editions().unwrap_or_default()) {
-        let path = dir.path.join(REGISTER);
-        if dir.disk.exists(&path) {
-            let doing = format!("reading {} (copy it back from a backup)", path.display());
-            let bytes = dir.disk.read(&path).context(ErrorKind::Other, &doing)?;
-            register.merge(decode(REGISTER, &bytes).context(ErrorKind::Unverified, &doing)?);
-        }
-    }
-    Ok(register)
-}
 
 /// Numbers the statements, and writes their files.
 pub(crate) async fn write_statements(
@@ -40,19 +26,13 @@ pub(crate) async fn write_statements(
     out: &Path,
     only: Option<&str>,
 ) -> Result<Vec<Statement>> {
-    let known = read_register(build)?;
+    let mut known = Register::default();
+    issued::read_all(build, REGISTER)?.into_iter().for_each(|register| known.merge(register));
     let mut register = known.clone();
     let statements = sponsor::issue(source, views, &mut register, out, only).await.map_err(failure)?;
     // It comes first, so that no number which a sponsor has seen is used again.
     if register != known {
-        let path = build.path.join(REGISTER);
-        let folder = build.disk.create_dir_all(path.parent().expect("it lies in a folder"));
-        if let Err(error) = folder.and_then(|()| build.disk.publish(&path, &encode(&register))) {
-            let path = path.display();
-            eprintln!(
-                "hongbao: warning: cannot write {path}, so the next statements get these numbers again: {error}"
-            );
-        }
+        issued::write(build, REGISTER, &register, "the next statements get these numbers again");
     }
     sponsor::write(source, &statements, out).await.map_err(failure)?;
     Ok(statements)

@@ -16,7 +16,7 @@ use admin::money::gate::Objection;
 use admin::money::{Money, cash, payout};
 use admin::text::{local_time, span};
 use clap::Args;
-use finance::ledger::{self, LedgerKind};
+use finance::ledger::LedgerKind;
 use finance::{tax, winners};
 use payment::archive::Archive;
 use payment::deletion::Totals;
@@ -37,7 +37,7 @@ use super::next::{archive_in, command_line, remains_sentence};
 use super::terminal::{Common, Terminal, approval_step};
 use crate::cli::catch_up;
 use crate::cli::event::{duration, in_ms, standing};
-use crate::cli::export::{Origin, failure, write_statements};
+use crate::cli::export::{Origin, failure, write_ledger, write_statements};
 use crate::cli::money::reconcile::{self, kinds, write_signed};
 use crate::cli::money::statement::SponsorStatement;
 
@@ -226,7 +226,7 @@ async fn export(procedure: Procedure<'_>, out: &Path) -> Result<Vec<tax::Exporte
     let views = access::exposures::totals(&*source.kv, source.manifest.build).await?;
     write_statements(&source, procedure.build, &views, &out.join(STATEMENTS), None).await?;
     let file = out.join(LEDGER);
-    ledger::export(&source, &file, LedgerKind::of(&file).map_err(failure)?, false).await.map_err(failure)?;
+    write_ledger(&source, procedure.build, &file, LedgerKind::of(&file).map_err(failure)?, false).await?;
     let mut taxes = Vec::new();
     let Some(rate) = source.manifest.tax_rate() else { return Ok(taxes) };
     for month in tax::months(&source).await.map_err(failure)? {
