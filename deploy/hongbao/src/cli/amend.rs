@@ -28,7 +28,7 @@ use ticket::amendment::Edition;
 use ticket::control::EventRecord;
 use ticket::money::yuan;
 use world::disk::RealDisk;
-use world::text::{grouped, printable};
+use world::text::{Language, grouped, printable, printable_line};
 
 pub use self::diff::run as diff;
 use super::dry_run::{self, Marked};
@@ -241,16 +241,7 @@ fn show_outcome(outcome: &EventOutcome, build: &BuildDir, undo: bool) -> String 
     if undo {
         let earlier = other.map(|earlier| format!("--build {}", quoted(&earlier.path)));
         let earlier = earlier.unwrap_or("the directory that it amended".to_owned());
-        let deposits =
-            build.manifest.amendment().into_iter().flat_map(|amendment| &amendment.changes.deposits);
-        let notes: String = deposits
-            .map(|deposit| {
-                format!(
-                    "\nTell finance: {}.",
-                    world::text::printable_line(&amend::words::undone_deposit(deposit))
-                )
-            })
-            .collect();
+        let notes = undone_deposits(build);
         return format!("The amendment was taken back. Use {earlier} again, and back it up.{notes}");
     }
     let path = other.as_ref().unwrap_or(build).path.display();
@@ -299,7 +290,17 @@ fn show_request(build: &BuildDir, undo: bool) -> String {
     let changes = build.manifest.amendment().map(|amendment| &amendment.changes);
     let changes = changes.map(|changes| if undo { changes.reversed() } else { changes.clone() });
     let changes = changes.map(|changes| diff::show(&changes, &build.manifest.timezone)).unwrap_or_default();
-    format!("{}:\n{changes}", if undo { "to be taken back, with this effect" } else { "to be changed" })
+    if undo {
+        return format!("to be taken back, with this effect:\n{changes}{}", undone_deposits(build));
+    }
+    format!("to be changed:\n{changes}")
+}
+
+/// Returns a line for each deposit of a build's newest amendment.
+fn undone_deposits(build: &BuildDir) -> String {
+    let deposits = build.manifest.amendment().into_iter().flat_map(|amendment| &amendment.changes.deposits);
+    let words = deposits.map(|deposit| amend::words::undone_deposit(deposit, Language::English));
+    words.map(|words| format!("\nTell finance: {}.", printable_line(&words))).collect()
 }
 
 /// Plans an amendment into `out`, unless an earlier run of the same command did, and pushes it.

@@ -41,12 +41,17 @@ pub fn deposit(deposit: &Deposit) -> String {
 }
 
 /// Says what becomes of a deposit if its amendment is taken back.
-pub fn undone_deposit(deposit: &Deposit) -> String {
+pub fn undone_deposit(deposit: &Deposit, language: Language) -> String {
     let Deposit { sponsor, amount_fen, .. } = deposit;
     let sponsor_id = deposit.sponsor_label();
-    format!(
-        "the deposit of {amount_fen} yuan by sponsor {sponsor_id} ({sponsor}) leaves the books and every statement: if \
-         it has arrived, finance returns it, or keeps it for the next amendment"
+    language.pick(
+        format!(
+            "the deposit of {amount_fen} yuan by sponsor {sponsor_id} ({sponsor}) leaves the books and every statement: if \
+             it has arrived, finance returns it, or keeps it for the next amendment"
+        ),
+        format!(
+            "赞助商 {sponsor_id}（{sponsor}）追加的 {amount_fen} 元将从账目和对账单中冲销；如已到账，请财务自行退还，或留作下次变更的出资"
+        ),
     )
 }
 
@@ -88,7 +93,8 @@ pub fn request_lines(manifest: &Manifest, undo: bool, reason: &str) -> Vec<Strin
         let reason = if reason.trim().is_empty() { "none was given" } else { reason };
         first.insert(0, format!("reason for taking from users: {reason}"));
     }
-    first.extend(changes.deposits.iter().filter(|_| undo).map(undone_deposit));
+    let undone = changes.deposits.iter().filter(|_| undo);
+    first.extend(undone.map(|deposit| undone_deposit(deposit, Language::English)));
     lines_after(first, changes, &manifest.timezone)
 }
 

@@ -121,6 +121,13 @@ pub(super) fn of_changes(before: &Manifest, after: &Manifest) -> Vec<Worded> {
             [Language::English, Language::Chinese].map(|language| words::moved(&moved, after, language));
         warnings.push(Worded { en, zh });
     }
+    let is_kept = |id| after.amendments.iter().any(|amendment| amendment.id == id);
+    let undone = before.amendments.iter().filter(|amendment| !is_kept(amendment.id));
+    for deposit in undone.flat_map(|amendment| &amendment.changes.deposits) {
+        let [en, zh] =
+            [Language::English, Language::Chinese].map(|language| words::undone_deposit(deposit, language));
+        warnings.push(Worded { en, zh });
+    }
     let links = |manifest: &Manifest| manifest.campaign.as_ref().map(|campaign| campaign.brand.links.clone());
     let known = links(before).unwrap_or_default();
     for (sponsor_id, link) in links(after).unwrap_or_default() {
