@@ -67,7 +67,8 @@ impl Restored {
 
     /// Returns true if the lost cluster may have paid this user under ids that the books have not reached.
     pub fn may_lack_payments(&self, purse: &Purse) -> bool {
-        let is_with_treasurers = !purse.lapsed.is_zero() || purse.orders.iter().any(|order| order.by_file);
+        let is_with_treasurers =
+            !purse.lapsed.is_zero() || purse.orders.last().is_some_and(|order| order.by_file);
         self.unanswered_since_ms.is_some() && !is_with_treasurers && self.left_open(purse)
     }
 }

@@ -149,7 +149,7 @@ const PURE: &[&str] = &[
     "deploy/admin/src/lifecycle/launch/reuse.rs",
     "deploy/admin/src/lifecycle/launch/rules.rs",
     "deploy/admin/src/lifecycle/next",
-    "deploy/admin/src/lifecycle/payable.rs",
+    "deploy/admin/src/money/release/payable.rs",
     "deploy/admin/src/money/catch_up/statement.rs",
     "deploy/admin/src/money/catch_up/work.rs",
     "deploy/admin/src/money/gate.rs",

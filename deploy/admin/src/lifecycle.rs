@@ -15,7 +15,6 @@ pub mod finish;
 pub mod follow;
 pub mod launch;
 pub mod next;
-mod payable;
 pub mod unpaid;
 pub mod wait;
 

@@ -13,7 +13,7 @@ use ticket::id::BuildId;
 use ticket::money::Fen;
 use world::UnixMs;
 
-pub use self::terms::{Rider, SignedTerms, Terms, last_open};
+pub use self::terms::{BankOrders, Rider, SignedTerms, Terms, last_open};
 
 pub const MANDATE_PREFIX: &str = "hongbao/payout/";
 

@@ -94,7 +94,8 @@ impl Standing {
         if has_reached_daily_limit(purse, &settings.limits(), now) {
             return Standing::DailyLimit { until: next_midnight(now) };
         }
-        match next_try(purse) {
+        let is_after_bank = purse.orders.last().is_some_and(|order| order.by_file);
+        match next_try(purse).filter(|_| !is_after_bank) {
             _ if purse.is_requested => Standing::OnItsWay,
             Some(again_at) => Standing::Refused { again_at },
             None if settings.backend.needs_withdrawal() => Standing::NeedsWithdrawal,

@@ -9,7 +9,6 @@ use payment::cash::Way;
 use payment::payout::settings::Settings;
 use ticket::succession::touched_slots;
 
-use super::payable::Demand;
 use super::{Pending, Procedure};
 use crate::api::{EventOutcome, EventReport};
 use crate::error::Result;
@@ -17,6 +16,7 @@ use crate::event;
 use crate::event::amend::{self, AmendRequest};
 use crate::event::distribute::BuildDir;
 use crate::event::resources::ResourceDir;
+use crate::money::release::payable::Demand;
 use crate::security::agenda::{self, AgendaOptions, AgendaStep, PayLimits};
 
 /// Returns the amendments of `base` that earlier runs have planned, and that can still come into force.

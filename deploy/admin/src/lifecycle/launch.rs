@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use ticket::control::EventRecord;
 use ticket::digest::Digest;
+use ticket::money::Fen;
+use world::UnixMs;
 
 pub use self::directory::{Found, LaunchInputs, judge_existing, load_existing};
 pub use self::held::warnings as hold_warnings;
 pub use self::reuse::Refusal;
 pub use self::rules::{check_may_follow, check_timetable, check_vacant, nodes_per_zone};
-use super::payable::Demand;
 use super::{Notice, Pending, Procedure};
 use crate::api::history::EventList;
 use crate::api::{Accept, EventOutcome, EventReport};
@@ -30,6 +31,7 @@ use crate::event::distribute::Schedule;
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
 use crate::money::release::delay::in_ms;
+use crate::money::release::payable::Demand;
 use crate::security::agenda::{AgendaOptions, AgendaStep, PayLimits};
 use crate::text::event_title;
 
@@ -144,6 +146,7 @@ impl<'a> Procedure<'a> {
             self.roll_out_if_new(pages).await?;
         }
         if let Some(follow) = self.follow_step(options) {
+            self.check_follower_lasts(event, options, report.now_ms).await?;
             let shown = AgendaOptions { delay_ms: in_ms(options.delay), ..AgendaOptions::default() };
             self.obtain_approval(&[follow], &shown).await?;
         }
@@ -156,6 +159,23 @@ impl<'a> Procedure<'a> {
         let manifest = &self.build.manifest;
         let demand = Demand::of(would.active()?, manifest, options.delay, would.now_ms);
         demand.check_before_payouts(settings, options.follows, &manifest.timezone)
+    }
+
+    /// Refuses a running event its first follower if the back end cannot pay for that long. Large prizes are no
+    /// obstacle any more, because the other winners have to be paid.
+    async fn check_follower_lasts(
+        &self,
+        event: &EventRecord,
+        options: &LaunchOptions,
+        now: UnixMs,
+    ) -> Result<()> {
+        let Some(settings) = &self.connected.cluster.payout else { return Ok(()) };
+        if self.treasury().terms_in_force().await?.is_some() {
+            return Ok(());
+        }
+        let manifest = &self.build.manifest;
+        let demand = Demand { largest_packet: Fen::ZERO, ..Demand::of(event, manifest, options.delay, now) };
+        demand.check_before_payouts(settings, true, &manifest.timezone)
     }
 
     /// Runs the checks of `doctor`. `Unhealthy` unless the cluster is ready for the build.

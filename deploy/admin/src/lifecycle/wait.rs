@@ -250,7 +250,7 @@ mod tests {
     fn extensible(backend: Backend, days: u32) -> BuildPayouts {
         let mut payouts = payouts(backend, 100, 0);
         let latest_ms = next_midnight(DEADLINE).plus(DAY * days);
-        let rider = Rider { revision: 0, title: String::new(), identities: Vec::new(), latest_ms };
+        let rider = Rider { latest_ms, ..Rider::default() };
         payouts.mandate.signed.terms.rider = Some(rider);
         payouts
     }

@@ -44,6 +44,7 @@ pub use self::statement::Stated;
 use self::work::Situation;
 use super::payout::hold::{Holds, Replayed};
 use super::payout::{self, CLOCK_MARGIN, PayoutStep};
+use super::release::replaced_orders::check_loss_of_bank_orders;
 use super::release::{self, Treasury};
 use super::restored::CatchUpStep;
 use super::{Money, deletion};
@@ -224,6 +225,7 @@ impl Run<'_> {
                 survey.check(&signed.terms, &self.restored, self.stated.is_some())?;
                 self.treasury.check_orders_are_kept(&signed.terms, others).await?;
             }
+            Box::pin(self.check_bank_orders(signed, others)).await?;
         }
         if self.options.dry_run {
             account.released = survey.log.missing;
@@ -250,6 +252,24 @@ impl Run<'_> {
         let slots = account::slots_at_risk(event.as_ref(), &self.restored);
         account.add_lost(&mut evidence, &slots).await?;
         account.add_books(self.kv()).await
+    }
+
+    /// Keeps payers from paying again what a bank has paid before them.
+    async fn check_bank_orders(&self, signed: &SignedTerms, others: &[BuildDir]) -> Result<()> {
+        let terms = &signed.terms;
+        if !self.restored.is_behind()
+            || !self.treasury.lacks_bank_orders(terms, others, self.restored.saved_ms).await?
+        {
+            return Ok(());
+        }
+        let build = self.treasury.build();
+        let now = payout::report(self.connected).await?.now_ms;
+        let is_accepted = self.options.accept_loss && self.stated.is_some();
+        check_loss_of_bank_orders(terms, is_accepted, now, &build.manifest.timezone)?;
+        if !self.options.dry_run {
+            release::TermsFile::of(build).make_final(signed.clone())?;
+        }
+        Ok(())
     }
 
     fn situation<'s>(&'s self, survey: &'s Survey, account: &Account) -> Situation<'s> {
@@ -367,7 +387,11 @@ impl Run<'_> {
             releaser,
             restored: &self.restored,
             slots: slots.filter(had_begun).collect(),
-            inquiry: has_payers.then_some(Inquiry { limits, is_past_deadline }),
+            inquiry: has_payers.then_some(Inquiry {
+                limits,
+                is_past_deadline,
+                bank_until_ms: terms.bank_until_ms(),
+            }),
             stated: self.stated.unwrap_or(&none_stated),
             accept_loss: self.options.accept_loss,
         };

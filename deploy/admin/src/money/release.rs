@@ -13,6 +13,8 @@ pub mod coverage;
 pub mod delay;
 mod ending;
 mod follow_loop;
+pub(crate) mod payable;
+pub(super) mod replaced_orders;
 mod revision;
 mod terms;
 

@@ -41,8 +41,8 @@ pub(super) enum PayoutCommand {
     ByHand(BookingArgs),
     /// Pay an event the way that the cluster pays now, instead of the way that it was launched with
     ///
-    /// Once a wallet or a provider has had the event, the rest goes by file. It is refused once a bank has had
-    /// orders, or finance has booked its own payments.
+    /// Once a wallet or a provider has had the event, the rest goes by file. It is refused while a bank has open
+    /// orders, and once finance has booked its own payments.
     Reroute(BookingArgs),
     /// Test a wallet against the wallet contract, or the keys of a provider
     Check(check::Check),

@@ -3,8 +3,9 @@
 //! ```text
 //!   without a rider   build 16 | deadline 8 | back end | event
 //!   with a rider      build 16 | deadline 8 | back end | revision 4 | latest 8 | title | identities | event
+//!   after a bank      build 16 | deadline 8 | back end | revision 4 | latest 8 | title | identities | until 8 | orders 2 | event
 //! ```
-//! The two forms are signed in different domains, so nobody can remove a rider.
+//! The forms are signed in different domains, so nobody can remove a part.
 //!
 //! Invariant: a revision changes the identities, moves the deadline later, or replaces the back end. One of the two back
 //! ends is then `file`.
@@ -17,11 +18,13 @@ use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
+use crate::books::purse::Order;
 use crate::books::purse::wire::put_text;
 use crate::payout::settings::Backend;
 
 const DOMAIN: &str = "hongbao/payout-terms";
 const DOMAIN_WITH_RIDER: &str = "hongbao/payout-rider";
+const DOMAIN_AFTER_BANK: &str = "hongbao/payout-after-bank";
 
 /// The conditions under which a build's winners are paid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +41,7 @@ pub struct Terms {
 }
 
 /// The part of the terms that version 0.2.0 does not know.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rider {
     /// Number of times that the terms were revised.
     pub revision: u32,
@@ -48,6 +51,17 @@ pub struct Rider {
     pub identities: Vec<String>,
     /// The latest deadline at which the back end still remembers the first orders.
     pub latest_ms: UnixMs,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_bank: Option<BankOrders>,
+}
+
+/// The orders that a bank had before payers took over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BankOrders {
+    /// The time of the last one.
+    pub until_ms: UnixMs,
+    /// The most that one purse has. Payers take the store's word for these, so finance signs their number.
+    pub per_purse_max: u16,
 }
 
 impl Terms {
@@ -69,6 +83,19 @@ impl Terms {
         self.rider.as_ref().map(|rider| rider.identities.as_slice()).unwrap_or_default()
     }
 
+    pub fn after_bank(&self) -> Option<BankOrders> {
+        self.rider.as_ref()?.after_bank
+    }
+
+    pub fn bank_until_ms(&self) -> Option<UnixMs> {
+        self.after_bank().map(|bank| bank.until_ms)
+    }
+
+    /// Returns true if a bank had this order before today's payers took over.
+    pub fn precedes_payers(&self, order: &Order) -> bool {
+        self.backend != Backend::File && order.by_file && Some(order.made_ms) <= self.bank_until_ms()
+    }
+
     /// Names the back end with its identities, as in `wallet (https://wallet.example:443/pay)`.
     pub fn account(&self) -> String {
         match self.identities() {
@@ -85,7 +112,8 @@ impl Terms {
             && self.title() == older.title()
             && self.deadline_ms <= rider.latest_ms;
         let keeps_latest = older.rider.as_ref().is_none_or(|older| older.latest_ms == rider.latest_ms);
-        let is_allowed = if self.backend == older.backend && keeps_latest {
+        let keeps_bank = self.after_bank() == older.after_bank();
+        let is_allowed = if self.backend == older.backend && keeps_latest && keeps_bank {
             older.deadline_ms <= self.deadline_ms
         } else {
             let has_file =
@@ -113,7 +141,11 @@ impl Terms {
     }
 
     fn domain(&self) -> &'static str {
-        if self.rider.is_some() { DOMAIN_WITH_RIDER } else { DOMAIN }
+        match &self.rider {
+            None => DOMAIN,
+            Some(Rider { after_bank: None, .. }) => DOMAIN_WITH_RIDER,
+            Some(_) => DOMAIN_AFTER_BANK,
+        }
     }
 
     fn signed_part(&self) -> Vec<u8> {
@@ -121,12 +153,16 @@ impl Terms {
         bytes.put_slice(&self.build.0);
         bytes.put_u64(self.deadline_ms.0);
         put_text(&mut bytes, self.backend.name());
-        if let Some(Rider { revision, title, identities, latest_ms }) = &self.rider {
+        if let Some(Rider { revision, title, identities, latest_ms, after_bank }) = &self.rider {
             bytes.put_u32(*revision);
             bytes.put_u64(latest_ms.0);
             put_unbounded(&mut bytes, title);
             bytes.put_u64(identities.len() as u64);
             identities.iter().for_each(|identity| put_unbounded(&mut bytes, identity));
+            if let Some(BankOrders { until_ms, per_purse_max }) = after_bank {
+                bytes.put_u64(until_ms.0);
+                bytes.put_u16(*per_purse_max);
+            }
         }
         bytes.put_slice(self.event.as_bytes());
         bytes
@@ -165,9 +201,11 @@ pub fn last_open(event: &EventRecord, now: UnixMs) -> Option<UnixMs> {
 mod tests {
     use super::*;
 
+    const BANK: BankOrders = BankOrders { until_ms: UnixMs(2), per_purse_max: 3 };
+
     fn rider() -> Rider {
         let identities = vec!["one".to_owned()];
-        Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: UnixMs(9) }
+        Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: UnixMs(9), after_bank: None }
     }
 
     fn terms(deadline_ms: u64, rider: Option<Rider>) -> Terms {
@@ -186,6 +224,9 @@ mod tests {
         let expected = b"wallet\0\0\0\x01\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x04gala\
                          \0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x03onegala";
         assert!(terms(5, Some(rider())).signed_part().ends_with(expected));
+        let after_bank = terms(5, Some(Rider { after_bank: Some(BANK), ..rider() }));
+        assert!(after_bank.signed_part().ends_with(b"one\0\0\0\0\0\0\0\x02\0\x03gala"));
+        assert_eq!(after_bank.domain(), "hongbao/payout-after-bank");
     }
 
     #[test]
@@ -214,6 +255,7 @@ mod tests {
             terms(6, Some(Rider { revision: 0, ..rider() })),
             terms(6, Some(Rider { title: "Gala".to_owned(), ..rider() })),
             terms(6, Some(Rider { latest_ms: UnixMs(10), ..rider() })),
+            terms(6, Some(Rider { after_bank: Some(BANK), ..rider() })),
             Terms { backend: Backend::Wechat, ..terms(6, Some(rider())) },
         ] {
             assert!(!newer.supersedes(&older), "{newer:?}");

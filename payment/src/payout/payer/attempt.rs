@@ -2,7 +2,7 @@
 //!
 //! Before it sends, the payer asks about the purse's earlier orders. Each must be final, and what they paid
 //! must leave room for this one within the signed credits. The store is not trusted with that sum, because a
-//! compromised voter could reset it.
+//! compromised voter could reset it. Only a bank's results come from the store, if the terms say that a bank came first.
 //!
 //! Invariants: nothing is sent for a held user, after the deadline, beyond the daily limit, or without a current
 //! mandate. A call that takes much longer than others gives up its place, so silent payees hold up nobody (I17).
@@ -25,7 +25,7 @@ use super::shared::{Shared, State, Trusted};
 use crate::payout::file::close::absence;
 use crate::payout::postponement::Postponement;
 use crate::payout::provider::{Answer, Transfer};
-use crate::payout::purse::{Note, NoteKind, Purse};
+use crate::payout::purse::{Note, NoteKind, Order, OrderState, Purse};
 use crate::payout::settings::{DAY, day_of};
 
 /// Maximum number of orders that a payer pursues at once, apart from slow ones.
@@ -64,6 +64,8 @@ pub(super) struct Job {
     /// The most that the back end may pay under all ids of the purse.
     credits: Fen,
     deadline_ms: UnixMs,
+    /// Number of first orders that a bank had, and that the back end therefore does not know.
+    bank_orders: u16,
 }
 
 /// Returns true if a look at this purse's open order most likely needs no send.
@@ -83,6 +85,9 @@ impl Job {
         if purse.write_off.as_ref().is_some_and(|write_off| write_off.is_signed_by(id.purse, &trusted.key)) {
             credits = credits.checked_add(purse.unbacked()).unwrap_or(credits);
         }
+        let of_bank = purse.orders.iter().take_while(|order| trusted.terms.precedes_payers(order)).count();
+        let signed = trusted.terms.after_bank().map_or(0, |bank| bank.per_purse_max);
+        let bank_orders = u16::try_from(of_bank).unwrap_or(signed).min(signed);
         Job {
             transfer: Transfer { id, payee: purse.release.login, amount, event },
             purse,
@@ -97,6 +102,7 @@ impl Job {
             was_sent: false,
             credits,
             deadline_ms: trusted.terms.deadline_ms,
+            bank_orders,
         }
     }
 
@@ -313,8 +319,15 @@ impl Attempt<'_> {
         let own = self.job.transfer.clone();
         for number in self.job.memory.final_orders..own.id.number {
             let id = own.id.purse.order(number);
-            let amount = self.job.purse.orders[usize::from(number)].amount;
-            match self.ask(&Transfer { id, amount, ..own.clone() }).await? {
+            let Order { amount, state, .. } = self.job.purse.orders[usize::from(number)];
+            let answer = match self.ask(&Transfer { id, amount, ..own.clone() }).await? {
+                Answer::Absent if number < self.job.bank_orders && state == OrderState::Paid => {
+                    Answer::Paid(amount)
+                }
+                Answer::Absent if number < self.job.bank_orders => Answer::Refused(String::new()),
+                answer => answer,
+            };
+            match answer {
                 Answer::Paid(paid) => {
                     let sum = self.job.memory.paid.checked_add(paid);
                     self.job.memory.paid = sum.unwrap_or(Fen::MAX);

@@ -71,11 +71,13 @@ pub(super) fn next_step(purse: &Purse, elsewhere: u64, policy: &Policy<'_>, now:
 
 /// Returns the step for a purse that gets no order now unless somebody asks for one.
 fn unrequested(purse: &Purse, policy: &Policy<'_>, now: UnixMs) -> Option<Step> {
-    let refusals = purse.orders.iter().rev().take_while(|order| order.state == OrderState::Refused).count();
+    // A bank's refusal says nothing about this back end.
+    let is_refused = |order: &&Order| order.state == OrderState::Refused && !order.by_file;
+    let refusals = purse.orders.iter().rev().take_while(is_refused).count();
     if policy.terms.backend.needs_withdrawal() || REFUSALS_MAX <= refusals {
         return Some(Step::Rest);
     }
-    let refused = purse.orders.last().filter(|order| order.state == OrderState::Refused)?;
+    let refused = purse.orders.last().filter(is_refused)?;
     let again = refused.concluded_ms?.plus(policy.after_refusal);
     (now < again).then_some(Step::WaitUntil(again))
 }

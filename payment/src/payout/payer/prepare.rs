@@ -127,6 +127,7 @@ impl Batch<'_> {
         let is_halted = !self.is_probe && self.shared.state.lock().holds_back(&self.trusted);
         let has_failed = matches!(purse.note_kind(), Some(NoteKind::Failing | NoteKind::Blocked));
         let afresh = memory.for_next_order();
+        let is_new_to_payers = purse.orders.iter().all(|order| order.by_file);
         match next_step(&purse, elsewhere.total(), &policy, now) {
             Step::Rest => self.give_back(id, memory, None),
             Step::WaitUntil(at) => self.give_back(id, afresh, Some(self.pause_until(at))),
@@ -143,7 +144,7 @@ impl Batch<'_> {
                 self.jobs.push(job);
             }
             Step::Order(_) if is_halted => self.move_to(Lane::Untried, id, memory),
-            Step::Order(_) if self.trusted.is_restored && purse.orders.is_empty() && !memory.is_vetted => {
+            Step::Order(_) if self.trusted.is_restored && is_new_to_payers && !memory.is_vetted => {
                 self.add_job(purse, memory, None);
             }
             Step::Order(amount) => self.plan_order(purse, afresh, amount).await,

@@ -1,5 +1,6 @@
 //! Payers against the real books and a wallet in memory, on tokio's paused clock.
 
+mod after_bank;
 mod bad_payees;
 mod daily_limits;
 mod deadlines;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ticket::id::UserId;
 use ticket::money::Fen;
+use world::UnixMs;
 
 use super::error::RecoverError;
 use super::history;
@@ -28,6 +29,8 @@ pub struct Inquiry {
     pub limits: Limits,
     /// True if payers make no more orders, and so would not find a payment that this inquiry misses.
     pub is_past_deadline: bool,
+    /// The time of the last order that a bank had before payers took over.
+    pub bank_until_ms: Option<UnixMs>,
 }
 
 /// The next step for a history, after an answer about its last number.
@@ -48,8 +51,10 @@ pub(super) struct Inquirer<'a> {
 impl Inquirer<'_> {
     /// Returns true if the back end may know more of a purse than the books do.
     pub fn concerns(&self, purse: &Purse) -> bool {
+        let follows_payers =
+            |order: &Order| order.by_file && self.inquiry.bank_until_ms < Some(order.made_ms);
         // Payers had finished with it before treasurers took over.
-        if !purse.lapsed.is_zero() || purse.orders.iter().any(|order| order.by_file) {
+        if !purse.lapsed.is_zero() || purse.orders.iter().any(follows_payers) {
             return false;
         }
         let is_stopped = purse.note.as_ref().is_some_and(|note| note.kind == NoteKind::Stopped);

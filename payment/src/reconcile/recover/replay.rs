@@ -88,6 +88,12 @@ impl<'r, 'a> Replay<'r, 'a> {
             }
             if parts.inquiry.as_ref().is_none_or(|inquiry| inquiry.is_past_deadline) {
                 replay.stated_payments().await?;
+                // Payers' orders may follow a bank's, which only the statement has told of.
+                let follows_bank =
+                    |inquiry: &&Inquiry| inquiry.bank_until_ms.is_some() && !parts.stated.is_empty();
+                if let Some(inquiry) = parts.inquiry.as_ref().filter(follows_bank) {
+                    replay.payments(inquiry).await?;
+                }
             }
             Ok(replay.recovered)
         })

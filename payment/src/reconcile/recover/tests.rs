@@ -145,6 +145,7 @@ impl Fixture {
             inquiry: Some(Inquiry {
                 limits: settings::Limits::WALLET,
                 is_past_deadline: self.is_past_deadline,
+                bank_until_ms: None,
             }),
             stated: &self.stated,
             accept_loss: self.accept_loss,

@@ -39,6 +39,8 @@ struct Comparison<'a> {
     books: Books<'a>,
     statement: Statement,
     judge: Judge,
+    /// The time of the last order that a bank had before payers took over.
+    bank_until_ms: Option<UnixMs>,
     /// For each movement, whether its purse has been seen.
     is_judged: Vec<bool>,
     /// Released packets that their rows confirm.
@@ -59,11 +61,13 @@ pub async fn compare(
 ) -> Result<(), MandateError> {
     let Books { kv, now, .. } = books;
     let build = statement.build();
-    let backend = mandate::read(kv, build).await?.map_or(Backend::File, |mandate| mandate.terms().backend);
+    let terms = mandate::read(kv, build).await?.map(|mandate| mandate.signed.terms);
+    let backend = terms.as_ref().map_or(Backend::File, |terms| terms.backend);
     statement.tie_lines();
     statement.movements.sort_unstable_by_key(|movement| (movement.id, movement.file, movement.place.line));
     let mut comparison = Comparison {
         books,
+        bank_until_ms: terms.and_then(|terms| terms.bank_until_ms()),
         judge: Judge { coverage: statement.coverage(backend), backend, now },
         is_judged: vec![false; statement.movements.len()],
         statement,
@@ -186,7 +190,9 @@ impl Comparison<'_> {
         let movements = &all[movements];
         let login = purse.release.login;
         let order = purse.orders.get(usize::from(id.number));
-        let has_two_ways = self.judge.backend != Backend::File && order.is_some_and(|order| order.by_file);
+        let follows_payers =
+            order.is_some_and(|order| order.by_file && self.bank_until_ms < Some(order.made_ms));
+        let has_two_ways = self.judge.backend != Backend::File && follows_payers;
         let net = match order.filter(|_| purse.corrected.contains(&id.number)) {
             Some(order) => Net::of(&without_corrected(movements, order.state), has_two_ways),
             None => Net::of(movements, has_two_ways),

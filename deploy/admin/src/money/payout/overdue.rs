@@ -61,7 +61,7 @@ impl Overdue {
     }
 
     fn add(&mut self, purse: &Purse, terms: &Terms, minimum: Fen) {
-        self.is_deadline_final |= relies_on_deadline(purse, terms.backend);
+        self.is_deadline_final |= relies_on_deadline(purse, terms);
         if let Some((_, order)) = purse.open_order() {
             self.awaits_bank |= order.by_file;
             self.awaits_back_end |= !order.by_file;
@@ -73,7 +73,7 @@ impl Overdue {
             self.stopped = self.stopped.checked_add(owed).expect("parts of a budget");
         }
         let is_barred = purse.hold.is_some() || is_stopped || owed < minimum;
-        let last = purse.orders.last();
+        let last = purse.orders.last().filter(|order| !terms.precedes_payers(order));
         let is_untried = last.is_none_or(|order| {
             order.state == OrderState::Paid || (order.state == OrderState::Refused && !order.by_file)
         });
@@ -94,17 +94,18 @@ impl Overdue {
 }
 
 /// Returns true if a purse's money has lapsed, or has gone by file in place of a payer.
-pub(crate) fn relies_on_deadline(purse: &Purse, backend: Backend) -> bool {
-    let is_by_file = purse.orders.iter().any(|order| order.by_file);
-    !purse.lapsed.is_zero() || (is_by_file && backend != Backend::File)
+pub(crate) fn relies_on_deadline(purse: &Purse, terms: &Terms) -> bool {
+    let is_by_file = purse.orders.iter().any(|order| order.by_file && !terms.precedes_payers(order));
+    !purse.lapsed.is_zero() || (is_by_file && terms.backend != Backend::File)
 }
 
 #[cfg(test)]
 mod tests {
+    use payment::payout::mandate::{BankOrders, Rider};
     use payment::payout::purse::Note;
 
     use super::*;
-    use crate::money::payout::testing::{AMOUNT, DEADLINE, mandate, purse};
+    use crate::money::payout::testing::{AMOUNT, DEADLINE, ORDERED, mandate, purse};
 
     fn judged(purse: &Purse, minimum: u64) -> Overdue {
         let mut overdue = Overdue::default();
@@ -134,6 +135,17 @@ mod tests {
         let mut closed = purse(OrderState::Refused);
         closed.orders[0].concluded_ms = Some(DEADLINE);
         assert_eq!(judged(&closed, 1), Overdue { given_up: AMOUNT, has_payable: true, ..Overdue::default() });
+    }
+
+    #[test]
+    fn money_that_a_bank_refused_before_payers_took_over_is_untried() {
+        let mut refused = purse(OrderState::Refused);
+        refused.orders[0].by_file = true;
+        let after_bank = Some(BankOrders { until_ms: ORDERED, per_purse_max: 1 });
+        let rider = Some(Rider { after_bank, ..Rider::default() });
+        let mut overdue = Overdue::default();
+        overdue.add(&refused, &Terms { rider, ..mandate(Backend::Wallet).signed.terms }, AMOUNT);
+        assert_eq!(overdue, Overdue { has_payable: true, ..Overdue::default() });
     }
 
     #[test]

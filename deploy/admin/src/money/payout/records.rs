@@ -20,7 +20,7 @@ impl PayoutSession<'_> {
     }
 
     /// Refuses to dispose of money that a bank may have paid after the snapshot.
-    pub(super) async fn check_bank_files(&self) -> Result<()> {
+    pub(crate) async fn check_bank_files(&self) -> Result<()> {
         if self.purses.awaits_bank_files().await.map_err(|error| self.failure(error).of_read())? {
             let message = "an earlier version of hongbao kept no log of its exports, so a bank may have paid this money \
                            after the snapshot.\nRun `hongbao money catch-up --build DIR --statement FILE` with all \

@@ -7,26 +7,25 @@
 //! other treasurers from relying on the old deadline meanwhile.
 //!
 //! Invariants: the deadline never moves after money has lapsed, or has gone by file in place of a payer. A new back end
-//! with payers gets only a build that has no order yet, because it cannot know what another has paid.
-
-use std::path::PathBuf;
+//! with payers gets a build only if no payer has made an order, and a bank has answered all of its own.
 
 use futures_util::future::BoxFuture;
-use payment::cash::Way;
-use payment::payout::mandate::{Rider, Scope, SignedTerms, Terms};
+use payment::payout::mandate::{BankOrders, Rider, Scope, Terms};
 use payment::payout::purse::{NoteKind, OrderState, Purse};
 use payment::payout::settings::{Backend, Settings, wallet_identity};
 use payment::payout::store::{self, Purses};
+use ticket::money::Fen;
 use world::UnixMs;
 use world::net::WebUrl;
 
+use super::payable::Demand;
 use super::terms::{check_backend, default_deadline};
 use super::{Treasury, coverage, settings, store_error};
 use crate::advice::Command;
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Reason, Result};
-use crate::event::distribute::BuildDir;
+use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::money::payout::overdue::relies_on_deadline;
+use crate::money::payout::session::PayoutSession;
 use crate::money::payout::{self, PayoutStep};
 use crate::security::journal::End;
 use crate::text::local_time;
@@ -57,20 +56,39 @@ struct History {
     first_order: Option<UnixMs>,
     /// True if the back end has paid an order, or holds one that it may still pay.
     has_taken_orders: bool,
-    has_bank_orders: bool,
+    has_payer_orders: bool,
+    last_bank_order: Option<UnixMs>,
+    /// The most orders that one purse has.
+    orders_max: u16,
+    /// True if a bank has an open order.
+    awaits_bank: bool,
+    /// The most that one user is owed.
+    largest_owed: Fen,
     /// True if treasurers have relied on the deadline.
     is_final: bool,
 }
 
 impl History {
-    fn add(&mut self, purse: &Purse, backend: Backend) {
-        self.is_final |= relies_on_deadline(purse, backend);
+    fn add(&mut self, purse: &Purse, terms: &Terms) {
+        self.is_final |= relies_on_deadline(purse, terms);
+        self.largest_owed = self.largest_owed.max(purse.sums().owed);
+        self.orders_max = self.orders_max.max(purse.next_number());
         self.has_taken_orders |= purse.note_kind().is_some_and(NoteKind::is_with_back_end);
         for order in &purse.orders {
             self.first_order = Some(self.first_order.map_or(order.made_ms, |first| first.min(order.made_ms)));
-            self.has_taken_orders |= order.state == OrderState::Paid;
-            self.has_bank_orders |= order.by_file;
+            self.has_taken_orders |= order.state == OrderState::Paid && !order.by_file;
+            self.has_payer_orders |= !order.by_file;
+            self.last_bank_order = self.last_bank_order.max(order.by_file.then_some(order.made_ms));
+            self.awaits_bank |= order.by_file && order.state == OrderState::Open;
         }
+    }
+
+    fn bank_orders(&self) -> Option<BankOrders> {
+        Some(BankOrders { until_ms: self.last_bank_order?, per_purse_max: self.orders_max })
+    }
+
+    fn allows_payers(&self) -> bool {
+        !self.has_payer_orders && !self.awaits_bank && !self.is_final
     }
 }
 
@@ -115,6 +133,8 @@ impl Case<'_> {
                 } else {
                     let usual = default_deadline(&settings, self.last_open, self.now);
                     deadline_ms = deadline_ms.max(usual).min(rider.latest_ms);
+                    rider.after_bank = self.history.bank_orders();
+                    self.check_payable(&settings, &Terms { backend, deadline_ms, ..self.terms.clone() })?;
                 }
             }
         }
@@ -132,14 +152,28 @@ impl Case<'_> {
         if self.terms.backend != Backend::File {
             return Ok(Some(Settings::new(Backend::File)));
         }
-        if self.history.has_bank_orders || self.history.is_final {
-            let message = format!(
-                "this event keeps its way of paying, because a bank has had orders or money has lapsed, and {wanted} \
-                 cannot know that: pay the rest with `hongbao payout export`"
-            );
+        if self.history.is_final {
+            let message = "this event keeps its way of paying, because its deadline is final: pay the rest with \
+                           `hongbao payout export`";
             return Err(OpError::new(ErrorKind::Refused, message));
         }
-        Ok(self.configured.filter(|_| self.history.first_order.is_none()).cloned())
+        if self.history.awaits_bank {
+            let import = Command::PayoutImport.of(self.terms.build).with(["result.xlsx"]);
+            let message = format!(
+                "the bank has open orders, which it may still pay: first book its results with `{import} --build DIR`"
+            );
+            return Err(OpError::new(ErrorKind::Refused, message).advising(import));
+        }
+        Ok(self.configured.filter(|_| self.history.allows_payers()).cloned())
+    }
+
+    /// Refuses payers whose daily limit would spread what a user is owed past the deadline of these terms.
+    fn check_payable(&self, settings: &Settings, terms: &Terms) -> Result<()> {
+        let end = self.last_open.unwrap_or(self.now);
+        let demand = Demand { begin: self.now, end, largest_packet: self.history.largest_owed };
+        demand
+            .check_against(terms, settings, self.timezone)
+            .or_else(|_| demand.check_before_payouts(settings, true, self.timezone))
     }
 
     /// Returns the rider for terms of version 0.2.0, which do not say when payouts began.
@@ -150,6 +184,7 @@ impl Case<'_> {
             title: self.terms.title().to_owned(),
             identities: Vec::from_iter(self.identity.clone()),
             latest_ms: self.terms.backend.latest_deadline(begin).max(self.terms.deadline_ms),
+            after_bank: None,
         }
     }
 
@@ -221,16 +256,6 @@ impl Case<'_> {
     }
 }
 
-fn latest(terms: &Terms) -> Option<UnixMs> {
-    terms.rider.as_ref().map(|rider| rider.latest_ms)
-}
-
-/// Returns the file which says that a directory has the orders from before a change to these terms, or to earlier ones
-/// that these only extend.
-fn reroute_mark(build: &BuildDir, terms: &Terms) -> PathBuf {
-    build.path.join(format!("payouts/rerouted-{}", latest(terms).unwrap_or_default().0))
-}
-
 impl Treasury {
     /// Returns what [`Treasury::revise`] would do. It reads all purses, and changes nothing.
     pub async fn plan_revision(&self, connected: &Connected, revision: &Revision) -> Result<RevisionPlan> {
@@ -254,7 +279,10 @@ impl Treasury {
             identity = settings.identity();
         } else if before.backend == terms.backend {
             self.check_may_reroute(configured, report.backend).await?;
-        } else if terms.backend == Backend::File || (history.first_order.is_none() && !history.is_final) {
+            if terms.backend == Backend::File {
+                PayoutSession::open(connected, self, &self.build, "").await?.check_bank_files().await?;
+            }
+        } else if terms.backend == Backend::File || history.allows_payers() {
             // An interrupted command has signed these terms.
             return Ok(RevisionPlan { before, after: terms });
         } else {
@@ -288,46 +316,9 @@ impl Treasury {
         let mut history = History { is_final: self.terms.is_final()?, ..History::default() };
         let mut purses = Purses::new(self.kv(), terms.build);
         while let Some(page) = purses.next_page().await.map_err(store_error)? {
-            page.iter().for_each(|purse| history.add(purse, terms.backend));
+            page.iter().for_each(|purse| history.add(purse, terms));
         }
         Ok(history)
-    }
-
-    /// Copies payers' orders to the payout log. After a restore, nobody could ask a replaced back end about them.
-    async fn keep_orders(&self, terms: &Terms) -> Result<()> {
-        let doing = "copying the orders of the replaced back end; repeat the command";
-        let log = self.build.payout_log();
-        let mut purses = Purses::new(self.kv(), self.build.manifest.build);
-        while let Some(mut page) = purses.next_page().await.map_err(store_error)? {
-            page.retain(|purse| !purse.orders.is_empty());
-            log.keep_purses(&page).context(ErrorKind::Other, doing)?;
-        }
-        let mark = reroute_mark(&self.build, terms);
-        self.build
-            .disk
-            .create_dir_all(mark.parent().expect("it lies in a folder"))
-            .context(ErrorKind::Other, doing)?;
-        self.build.disk.publish(&mark, b"").context(ErrorKind::Other, doing)
-    }
-
-    /// Refuses to catch up to terms by file, if payers may have paid after the snapshot and no directory has their orders.
-    pub(crate) async fn check_orders_are_kept(&self, terms: &Terms, others: &[BuildDir]) -> Result<()> {
-        let was_by_file = match self.terms_in_cluster().await? {
-            Some(SignedTerms { terms: saved, .. }) => {
-                saved.backend == Backend::File
-                    && latest(&saved).is_none_or(|saved| Some(saved) == latest(terms))
-            }
-            None => matches!(self.cash_book().await?.way(), None | Some(Way::Through(Backend::File))),
-        };
-        let has_orders = |dir: &BuildDir| dir.disk.exists(&reroute_mark(dir, terms));
-        let is_rerouted = terms.backend == Backend::File && terms.revision() > 0 && !was_by_file;
-        if !is_rerouted || [&self.build].into_iter().chain(others).any(has_orders) {
-            return Ok(());
-        }
-        let message = "`payout reroute` ran in another copy of this build's directory, and only that copy knows what the \
-                       earlier back end has paid. Name it with --with. If it is lost, add --accept-loss, that back end's \
-                       statement as --statement, and your reason as --reason.";
-        Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost))
     }
 
     /// Revises the terms, and returns them. `Refused` until a second treasurer has approved it. It is safe to
@@ -356,13 +347,17 @@ impl Treasury {
                 payout::request(connected, build, step, "").await?;
             }
             let again = again?;
-            if again.before != before || again.after.backend != after.backend {
+            if again.before != before
+                || again.after.backend != after.backend
+                || again.after.after_bank() != after.after_bank()
+            {
                 let message = "another command changed the payout terms meanwhile: repeat this one";
                 return Err(OpError::contended(message));
             }
 
             let replaces_payers = after.backend == Backend::File && before.backend != Backend::File;
-            if replaces_payers {
+            let replaces_bank = before.backend == Backend::File && after.backend != Backend::File;
+            if replaces_payers || (replaces_bank && after.after_bank().is_some()) {
                 self.keep_orders(&after).await?;
             }
             let signed = after.clone().sign(&key);

@@ -27,7 +27,9 @@ use crate::text::local_time;
 
 const FILE: &str = "payout.json";
 const SCRIPT: &str = "script.toml";
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
+/// The format without the time of a bank's last order, which version 0.3.0 reads.
+const RIDER_FORMAT: u32 = 2;
 /// The format without a rider or a final deadline, which version 0.2.0 reads.
 const PLAIN_FORMAT: u32 = 1;
 /// Characters of an event's name that the terms keep. Providers show fewer.
@@ -164,7 +166,11 @@ impl TermsFile {
             return Ok(());
         }
         let is_plain = signed.terms.rider.is_none() && !is_final;
-        let format = if is_plain { PLAIN_FORMAT } else { FORMAT };
+        let format = match signed.terms.bank_until_ms() {
+            Some(_) => FORMAT,
+            None if is_plain => PLAIN_FORMAT,
+            None => RIDER_FORMAT,
+        };
         let doing = || format!("writing the payout terms to {}", self.path.display());
         let pinned = Pinned { format, signed, is_final };
         let mut bytes = serde_json::to_vec_pretty(&pinned).context(ErrorKind::Other, doing())?;
@@ -220,6 +226,7 @@ impl TermsFile {
             title: self.title(backend),
             identities: Vec::from_iter(settings.identity()),
             latest_ms: backend.latest_deadline(now).max(deadline_ms),
+            after_bank: None,
         };
         let rider = outset.is_upgraded.then_some(rider);
         let terms = Terms { build: self.build, event: self.event.clone(), backend, deadline_ms, rider };

@@ -211,8 +211,13 @@ async fn the_sentence_of_each_deed_names_all_that_it_allows() {
 /// Returns the wallet's terms with a deadline that is so many days later.
 fn extended(days: u32) -> Terms {
     let identities = vec![IDENTITY.to_owned()];
-    let rider =
-        Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: DEADLINE.plus(DAY * 9) };
+    let rider = Rider {
+        revision: 1,
+        title: "gala".to_owned(),
+        identities,
+        latest_ms: DEADLINE.plus(DAY * 9),
+        after_bank: None,
+    };
     Terms { deadline_ms: DEADLINE.plus(DAY * days), rider: Some(rider), ..terms(Backend::Wallet) }
 }
 

@@ -131,6 +131,10 @@ fn describe_revision(old: &Terms, new: &Terms, build: &Build) -> String {
             new.account(),
             old.account()
         ));
+        if let Some(until) = new.bank_until_ms().filter(|_| new.backend != Backend::File) {
+            let until = local_time(until, &build.timezone);
+            what.push_str(&format!("; it takes the bank's answers to all orders up to {until} as final"));
+        }
     } else if old.identities() != new.identities() {
         what.push_str(&format!(
             "; it declares that {} holds every order sent so far to {}, or else winners are paid twice",

@@ -48,6 +48,20 @@ async fn results_conclude_their_orders_and_an_empty_status_leaves_one_open() {
 }
 
 #[tokio::test]
+async fn a_payment_of_a_past_month_is_booked_today() {
+    let mut released = exported().await;
+    let month_began = START.plus(DAY * 2);
+    released.now = START.plus(DAY * 3);
+    let paid_at = |user, fen, at| Entry { paid_ms: Some(at), ..entry(user, user, Paid, fen) };
+    let entries = [paid_at(2, 3, START.plus(DAY)), paid_at(3, 4, month_began)];
+    let mandated = released.mandated(&released.scene.kv).await.expect("a mandate").in_month(month_began);
+    let import = mandated.check_import(&entries).await.expect("read").expect("no problem");
+    mandated.import(&import).await.expect("booked");
+    assert_eq!(released.purse(2).await.orders[0].concluded_ms, Some(released.now));
+    assert_eq!(released.purse(3).await.orders[0].concluded_ms, Some(month_began));
+}
+
+#[tokio::test]
 async fn an_old_result_does_not_touch_the_next_order() {
     let mut released = exported().await;
     released.import(&results()).await.expect("imported");

@@ -61,6 +61,13 @@ fn a_payer_leaves_the_orders_of_a_file_alone() {
     assert_eq!(step(&Purse { orders: vec![order], ..purse(50, &[]) }, &Limits::WALLET, START), Step::Rest);
 }
 
+#[test]
+fn what_a_bank_has_refused_is_ordered_at_once() {
+    let refused = Order { by_file: true, ..concluded(Fen::new(50), OrderState::Refused) };
+    let purse = Purse { orders: vec![refused; 3], ..purse(50, &[]) };
+    assert_eq!(step(&purse, &Limits::WALLET, START), Step::Order(Fen::new(50)));
+}
+
 proptest! {
     #[test]
     fn orders_within_the_limits_pay_everything(fen in 10..2_000_u64, maximum in 20..300_u64) {

@@ -2,7 +2,6 @@
 
 use payment::payout::purse::Note;
 use payment::payout::settings::DAY;
-use ticket::money::Fen;
 
 use super::*;
 use crate::money::payout::testing::{DEADLINE, ORDERED, mandate, purse};
@@ -10,7 +9,7 @@ use crate::money::payout::testing::{DEADLINE, ORDERED, mandate, purse};
 /// Returns the case of a build with this one purse, a day after its deadline.
 fn case<'a>(terms: &'a Terms, purse: &Purse) -> Case<'a> {
     let mut history = History::default();
-    history.add(purse, terms.backend);
+    history.add(purse, terms);
     let identity = Some("own".to_owned());
     Case {
         terms,
@@ -33,7 +32,7 @@ fn rerouted(from: Backend, to: Backend, purse: &Purse) -> Result<Backend, ErrorK
 }
 
 #[test]
-fn payers_of_another_back_end_get_only_a_build_without_orders() {
+fn payers_of_another_back_end_get_no_build_with_open_orders_or_with_those_of_payers() {
     let paid = purse(OrderState::Paid);
     let mut exported = purse(OrderState::Open);
     exported.orders[0].by_file = true;
@@ -43,6 +42,35 @@ fn payers_of_another_back_end_get_only_a_build_without_orders() {
     assert_eq!(rerouted(Backend::File, Backend::Alipay, &paid), Ok(Backend::File));
     assert_eq!(rerouted(Backend::Wallet, Backend::Alipay, &paid), Ok(Backend::File));
     assert_eq!(rerouted(Backend::Wallet, Backend::Wallet, &paid), Ok(Backend::Wallet));
+}
+
+#[test]
+fn payers_take_over_from_a_bank_that_has_answered_and_their_deadline_can_still_move() {
+    let mut refused = purse(OrderState::Refused);
+    refused.orders[0].by_file = true;
+    let by_file = mandate(Backend::File).signed.terms;
+    let wallet = Settings::new(Backend::Wallet);
+    let rerouting = Case { configured: Some(&wallet), ..case(&by_file, &refused) };
+    let terms = rerouting.revised(&Revision::Way).expect("the bank has answered");
+    assert_eq!(terms.backend, Backend::Wallet);
+    assert_eq!(terms.bank_until_ms(), Some(ORDERED));
+
+    let later = Revision::Deadline(terms.deadline_ms.plus(DAY));
+    assert!(case(&terms, &refused).revised(&later).expect("only earlier orders").supersedes(&terms));
+    refused.orders[0].made_ms = terms.deadline_ms;
+    assert_eq!(case(&terms, &refused).revised(&later).expect_err("a later export").kind, ErrorKind::Refused);
+}
+
+#[test]
+fn payers_get_no_money_that_their_daily_limit_spreads_past_the_deadline() {
+    let untried = Purse::new(purse(OrderState::Open).release);
+    let by_file = mandate(Backend::File).signed.terms;
+    let with_limit = |fen| {
+        let wallet = Settings { user_daily_limit_fen: Some(Fen::new(fen)), ..Settings::new(Backend::Wallet) };
+        Case { configured: Some(&wallet), ..case(&by_file, &untried) }.revised(&Revision::Way)
+    };
+    with_limit(5).expect("ten days");
+    assert_eq!(with_limit(1).expect_err("fifty days").kind, ErrorKind::Refused);
 }
 
 fn extended(backend: Backend, purse: &Purse, deadline: UnixMs) -> Result<Terms, ErrorKind> {

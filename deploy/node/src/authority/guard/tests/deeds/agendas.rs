@@ -73,7 +73,8 @@ impl Office {
     fn first_terms(&self, days: u32, wallets: &[&str]) -> Terms {
         let deadline_ms = self.clock.now().plus(DAY * days);
         let identities = wallets.iter().map(|wallet| (*wallet).to_owned()).collect();
-        let rider = Rider { revision: 0, title: "gala".to_owned(), identities, latest_ms: deadline_ms };
+        let rider =
+            Rider { title: "gala".to_owned(), identities, latest_ms: deadline_ms, ..Rider::default() };
         Terms { deadline_ms, rider: Some(rider), ..terms(Backend::Wallet) }
     }
 }

@@ -310,6 +310,7 @@ fn of_terms() -> Vec<Card> {
         title: "gala".to_owned(),
         identities: vec![IDENTITY.to_owned()],
         latest_ms: DEADLINE.plus(DAY),
+        after_bank: None,
     };
     let revised = Terms { rider: Some(rider), ..terms(Backend::Wallet) };
     vec![

@@ -146,7 +146,8 @@ async fn one_treasurer_alone_cannot_revise_the_terms() {
     let office = Office::paying().await;
     office.kv.put(payment::payout::store::UPGRADED_KEY.as_bytes(), b"{}").await.expect("written");
     let identities = vec!["https://new.example:443/".to_owned()];
-    let rider = Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: DEADLINE };
+    let rider =
+        Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: DEADLINE, after_bank: None };
     let revised = Terms { rider: Some(rider), ..terms(Backend::Wallet) };
     let adopt = body(PayoutStep::Adopt(Box::new(revised.clone().sign(&finance()))));
     office.send(PAYOUTS, &adopt).await.expect_err("not approved");

@@ -21,7 +21,7 @@ use crate::text::{local_time, rfc3339};
 
 /// The time and the largest packet that an event's payouts have to cover.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Demand {
+pub(crate) struct Demand {
     /// The first slot's start, unless that has passed.
     pub begin: UnixMs,
     /// The time at which the last packet can be released.
@@ -166,8 +166,7 @@ mod tests {
     #[test]
     fn a_slot_after_the_deadline_needs_an_extension_first() {
         let midnight = |days: u32| next_midnight(UnixMs(0)).plus(DAY * days);
-        let rider =
-            Rider { revision: 0, title: String::new(), identities: Vec::new(), latest_ms: midnight(9) };
+        let rider = Rider { latest_ms: midnight(9), ..Rider::default() };
         let terms =
             Terms { deadline_ms: midnight(5), rider: Some(rider), ..mandate(Backend::Wallet).signed.terms };
         let check = |event_days| demand(event_days, 1).check_against(&terms, &wallet(14), "");

@@ -1,0 +1,121 @@
+//! Keeps the orders of a replaced back end in the payout log. After a restore, nobody could ask it about them.
+//!
+//! Invariant: a restored cluster pays through the new back end only if it knows the orders of the earlier one, or
+//! treasurers accept their loss.
+
+use std::path::PathBuf;
+
+use payment::cash::Way;
+use payment::payout::mandate::{SignedTerms, Terms};
+use payment::payout::purse::Purse;
+use payment::payout::settings::Backend;
+use payment::payout::store::Purses;
+use world::UnixMs;
+
+use super::{Treasury, store_error};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::event::distribute::BuildDir;
+use crate::text::local_time;
+
+fn latest(terms: &Terms) -> Option<UnixMs> {
+    terms.rider.as_ref().map(|rider| rider.latest_ms)
+}
+
+/// Returns the file which says that a directory has the orders from before a change to these terms, or to earlier ones
+/// that these only extend.
+fn reroute_mark(build: &BuildDir, terms: &Terms) -> PathBuf {
+    let name = match terms.bank_until_ms().filter(|_| terms.backend != Backend::File) {
+        Some(until) => format!("payouts/bank-until-{}", until.0),
+        None => format!("payouts/rerouted-{}", latest(terms).unwrap_or_default().0),
+    };
+    build.path.join(name)
+}
+
+impl Treasury {
+    /// Copies all orders to the payout log, before these terms replace their back end.
+    pub(super) async fn keep_orders(&self, terms: &Terms) -> Result<()> {
+        let doing = "copying the orders of the replaced back end; repeat the command";
+        let log = self.build.payout_log();
+        let mut purses = Purses::new(self.kv(), self.build.manifest.build);
+        while let Some(mut page) = purses.next_page().await.map_err(store_error)? {
+            page.retain(|purse| !purse.orders.is_empty());
+            log.keep_purses(&page).context(ErrorKind::Other, doing)?;
+        }
+        let mark = reroute_mark(&self.build, terms);
+        self.build
+            .disk
+            .create_dir_all(mark.parent().expect("it lies in a folder"))
+            .context(ErrorKind::Other, doing)?;
+        self.build.disk.publish(&mark, b"").context(ErrorKind::Other, doing)
+    }
+
+    /// Refuses to catch up to terms by file, if payers may have paid after the snapshot and no directory has their orders.
+    pub(crate) async fn check_orders_are_kept(&self, terms: &Terms, others: &[BuildDir]) -> Result<()> {
+        let was_by_file = match self.terms_in_cluster().await? {
+            Some(SignedTerms { terms: saved, .. }) => {
+                saved.backend == Backend::File
+                    && saved.after_bank() == terms.after_bank()
+                    && latest(&saved).is_none_or(|saved| Some(saved) == latest(terms))
+            }
+            None => {
+                terms.after_bank().is_none()
+                    && matches!(self.cash_book().await?.way(), None | Some(Way::Through(Backend::File)))
+            }
+        };
+        let is_rerouted = terms.backend == Backend::File && terms.revision() > 0 && !was_by_file;
+        if !is_rerouted || self.has_kept_orders(terms, others) {
+            return Ok(());
+        }
+        let message = "`payout reroute` ran in another copy of this build's directory, and only that copy knows what the \
+                       earlier back end has paid. Name it with --with. If it is lost, add --accept-loss, that back end's \
+                       statement as --statement, and your reason as --reason.";
+        Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost))
+    }
+
+    /// Returns true if a bank had orders before these payers, and neither the snapshot nor a directory has their results.
+    pub(crate) async fn lacks_bank_orders(
+        &self,
+        terms: &Terms,
+        others: &[BuildDir],
+        saved_ms: UnixMs,
+    ) -> Result<bool> {
+        let Some(until_ms) = terms.bank_until_ms().filter(|_| terms.backend != Backend::File) else {
+            return Ok(false);
+        };
+        if self.has_kept_orders(terms, others) {
+            return Ok(false);
+        }
+        // An interrupted catch-up has put the terms in force already, so they alone show nothing.
+        let in_cluster = self.terms_in_cluster().await?.and_then(|signed| signed.terms.bank_until_ms());
+        let mut lacks = in_cluster != Some(until_ms) || saved_ms < until_ms;
+        let mut purses = Purses::new(self.kv(), terms.build);
+        while !lacks && let Some(page) = purses.next_page().await.map_err(store_error)? {
+            lacks = page.iter().filter_map(Purse::open_order).any(|(_, order)| terms.precedes_payers(order));
+        }
+        Ok(lacks)
+    }
+
+    fn has_kept_orders(&self, terms: &Terms, others: &[BuildDir]) -> bool {
+        [&self.build].into_iter().chain(others).any(|dir| dir.disk.exists(&reroute_mark(dir, terms)))
+    }
+}
+
+/// Refuses to go on without a bank's orders. Payers would pay them again, so their loss can be accepted only after the
+/// deadline, and with statements.
+pub(crate) fn check_loss_of_bank_orders(
+    terms: &Terms,
+    is_accepted: bool,
+    now: UnixMs,
+    timezone: &str,
+) -> Result<()> {
+    if is_accepted && terms.deadline_ms <= now {
+        return Ok(());
+    }
+    let message = format!(
+        "`payout reroute` ran in another copy of this build's directory, and only that copy knows what the bank has \
+         paid. Name it with --with. If it is lost, wait until the deadline at {}. Then add --accept-loss, the \
+         statements of the bank and the back end as --statement, and your reason as --reason.",
+        local_time(terms.deadline_ms, timezone)
+    );
+    Err(OpError::new(ErrorKind::Refused, message).because(Reason::RecordsLost))
+}
