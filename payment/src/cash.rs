@@ -252,9 +252,14 @@ impl CashBook {
         }
     }
 
+    /// Returns false if an earlier version launched the event, so that finance may have paid more than is booked.
+    pub fn is_from_launch(&self) -> bool {
+        self.get(&way_name(0)).is_some()
+    }
+
     /// Returns true if the book was begun at the launch, and has no date of the refund yet.
     pub fn lacks_refund(&self) -> bool {
-        self.get(&way_name(0)).is_some() && self.booked_ms(&Fact::Refund {}).is_none()
+        self.is_from_launch() && self.booked_ms(&Fact::Refund {}).is_none()
     }
 
     /// Returns the time at which an entry was booked.

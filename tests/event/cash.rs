@@ -7,7 +7,7 @@ use std::process::Command;
 
 use admin::text::local_time;
 use serde_json::Value;
-use tests::people::People;
+use tests::people::{People, approval_id};
 use tests::{DevCluster, path, program, run};
 use world::Clock;
 use world::clock::SystemClock;
@@ -158,6 +158,56 @@ fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
 }
 
 #[test]
+fn a_month_that_was_exported_keeps_its_postings_and_the_current_one_corrects_it() {
+    let desk = Desk::that_pays_by_file();
+    desk.write_rows([100, 100]);
+    desk.types(LAUNCH).expect(0);
+    let ledger = |options: &str| -> Vec<Value> {
+        desk.types(&format!("export ledger --build build --out ledger.jsonl{options}")).expect(0);
+        let text = fs::read_to_string(desk.file("ledger.jsonl")).expect("a ledger");
+        text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    };
+    let filed = ledger("");
+    assert!(filed.iter().all(|leg| leg["date"] == "2016-01-25"), "{filed:?}");
+
+    let budget = fs::read_to_string(desk.file("gala.csv")).unwrap();
+    fs::write(desk.file("gala.csv"), budget.replacen("2016-01-25", "2015-12-20", 1)).unwrap();
+    desk.types(AMEND).expect(0);
+    let later = ledger("");
+    let (kept, corrections) = later.split_at(filed.len());
+    assert_eq!(kept, filed);
+    let references: Vec<&Value> = corrections.iter().step_by(2).map(|leg| &leg["reference"]).collect();
+    assert_eq!(references, ["corrects 2015-12-20", "corrects 2016-01-25"]);
+    assert!(corrections.iter().all(|leg| leg["date"].as_str() > Some("2017")), "{corrections:?}");
+
+    let detailed = ledger(" --detail");
+    let of_december = detailed.iter().filter(|leg| leg["date"] == "2015-12-20");
+    let debited: Vec<&str> =
+        of_december.step_by(2).filter_map(|leg| leg["account"].as_str()?.rsplit(':').next()).collect();
+    assert_eq!(debited, ["Cash", "Unopened"], "the month's totals stay at zero");
+    desk.check_ledger(20_000, 0);
+}
+
+#[test]
+fn both_treasurers_are_told_of_a_deposit_that_an_undo_takes_back() {
+    let mut desk = Desk::at(DevCluster::up_without_payouts());
+    desk.types(&LAUNCH.replace("--start-in 0", "--start-in 3600")).expect(0);
+    desk.add_sponsor(3);
+    desk.types(AMEND).expect(0);
+    let told = "the deposit of 20.00 yuan by sponsor 3";
+    desk.types("deploy amend --build build-2 --undo --dry-run").says(0, &[told]);
+
+    desk.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    let people = People { cluster: desk.cluster };
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    let undo = format!("deploy amend --build {}/build-2 --undo --yes", path(desk.folder.path()));
+    let asked = people.types("ada", &undo).expect(7);
+    let card = people.types("bob", &format!("approve {} --dry-run", approval_id(&asked)));
+    card.says(0, &[&format!("WARNING: {told}")]);
+}
+
+#[test]
 fn an_export_that_fails_loses_no_order_and_a_bank_file_can_be_written_again() {
     let desk = Desk::that_pays_by_file();
     desk.types(LAUNCH).expect(0);
@@ -208,6 +258,9 @@ fn a_back_end_that_comes_later_never_pays_winners_whom_finance_was_told_to_pay()
     assert_eq!(desk.json("event show")["paid_fen"], won);
     desk.types("payout reroute --build build --yes").says(7, &["has paid its winners by hand"]);
     desk.types(FINISH).says(0, &["No winner is left to pay"]);
+    desk.types("export winners --build build --out again.csv").says(0, &["Do not pay from this list"]);
+    let delete = "event delete --build build --archive closing/gala.hba --dry-run";
+    assert!(desk.types(delete).expect(0).err.contains("not booked as transferred"));
     assert_eq!(desk.json("payout resume --yes")["builds"], serde_json::json!([]));
     desk.check_ledger(600_000 - won, 600_000 - won);
     let today = local_time(SystemClock::default().now(), "Asia/Shanghai");
@@ -248,6 +301,14 @@ fn a_launch_is_refused_if_the_daily_limit_spreads_a_prize_past_the_deadline() {
     let desk = Desk::at(cluster);
     desk.types(LAUNCH).says(7, &["5.00 yuan over 25 days", "set payout.deadline_days to 24"]);
     desk.types("event show").expect(3);
+}
+
+#[test]
+fn an_event_that_outlasts_the_back_end_gets_no_follower_later_either() {
+    let desk = Desk::at(DevCluster::up());
+    let launch = format!("{LAUNCH} --gap {}", 85 * 24 * 3_600);
+    desk.types(&launch).expect(0);
+    desk.types(&format!("{launch} --follow")).says(7, &["at most 80 days"]);
 }
 
 #[test]

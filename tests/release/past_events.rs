@@ -43,6 +43,21 @@ fn check_archive(release: Release) {
     assert_eq!(report["verdict"], "clean", "{report}");
     assert_eq!(report["totals"]["credited_fen"], told_fen);
     assert_eq!(read("refund", "show")["total"]["payouts"]["paid_fen"], told_fen);
+    assert_eq!(read("refund", "show")["may_lack_entries"], true);
+
+    let export = |verb: &str, out: &str| {
+        let out = dir.path().join(out);
+        let source = ["--build", path(&build), "--archive", path(&archive)];
+        hongbao(&[&["export", verb, "--out", path(&out), "-o", "json"][..], &source].concat())
+            .expect(0)
+            .json()
+    };
+    let ledger = export("ledger", "ledger.csv");
+    assert_eq!(ledger["totals_fen"]["paid"], told_fen);
+    let statements = export("statement", "statements");
+    let due =
+        list(&statements["sponsors"]).iter().map(|statement| statement["due_fen"].as_u64().expect("fen"));
+    assert_eq!(ledger["totals_fen"]["funded"], told_fen + due.sum::<u64>());
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! Reads the money of a closed event that has not reached its owner yet, from which the next command follows.
 
+use std::time::Duration;
+
 use kvsvr::api::Kv;
-use payment::cash::{CashBook, Way};
-use payment::payout::settings::Settings;
+use payment::cash::{CashBook, Fact, Way};
+use payment::payout::settings::{DAY, Settings};
 use ticket::id::BuildId;
 
 use super::next::Remains;
@@ -15,6 +17,9 @@ use crate::money::cash;
 use crate::money::payout::bank_files::has_unsent_orders;
 use crate::money::payout::overdue::Overdue;
 use crate::money::payout::{self, PayoutsReport};
+
+/// Time after an export in which a bank pays the file, and returns what it cannot deliver.
+const RETURNED_WITHIN: Duration = DAY.saturating_mul(10);
 
 /// Reads what an event's payouts wait for, and what is left to do after its refund. `directory` has the entries of
 /// the cash book that a restore has lost.
@@ -79,7 +84,9 @@ pub async fn remains(
     match report.of_build(event.build) {
         Some(payouts) => {
             remains.unreleased = payout::unreleased(connected, payouts).await?;
-            remains.returns_until = Some(payouts.mandate.terms().deadline_ms);
+            let last_file = book.bank_files().last().and_then(|file| book.booked_ms(&Fact::BankFile(file)));
+            let deadline_ms = payouts.mandate.terms().deadline_ms;
+            remains.returns_until = last_file.map(|at| at.plus(RETURNED_WITHIN)).max(Some(deadline_ms));
         }
         None if book.paid_by_hand().is_some() => {}
         None if matches!(book.way(), Some(Way::Through(_))) => remains.unreleased = event.funds.credited_fen,

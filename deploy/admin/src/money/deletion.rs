@@ -125,17 +125,26 @@ impl DeleteRequest {
         now: UnixMs,
     ) -> Result<()> {
         let build = summary.build;
+        let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
         if !self.accept.contains(UNRELEASED) {
+            let fix = match mandate {
+                None => {
+                    "If finance has paid them, book that with `hongbao payout by-hand`; if not, pay them with \
+                         `hongbao reconcile run --release`."
+                }
+                Some(_) => {
+                    "Pay them with `hongbao reconcile run --release`. If a finding prevents that, finance has to \
+                            pay them to their winners or sponsors itself."
+                }
+            };
             let message = format!(
-                "{fen} yuan of event {event} were credited but never released for payment. If finance has paid \
-                 them, book that with `hongbao payout by-hand`; if not, pay them with `hongbao reconcile run \
-                 --release`. To delete the event anyway, add --accept {UNRELEASED} and your reason as --reason"
+                "{fen} yuan of event {event} were credited but never released for payment. {fix} To delete the event \
+                 anyway, add --accept {UNRELEASED} and your reason as --reason"
             );
             return Err(
                 OpError::new(ErrorKind::Refused, message).because(Reason::CreditsUnreleased { build, fen })
             );
         }
-        let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
         let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);
         ErrorKind::Refused.unless(grants.all(|grant| grant.until_ms < now), || {
             format!("a treasurer may still be releasing money of event {event}: see `hongbao payout status`")

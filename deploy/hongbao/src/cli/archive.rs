@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
 use admin::money::deletion::{self, CheckedDeletion, DAILY_LIMIT, Progress, UNRELEASED};
 use admin::money::{Money, archive};
 use admin::text::event_title;
@@ -192,6 +193,7 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
         eprintln!("hongbao: comparing the archive with the cluster");
         let accept = args.accept.into_iter().collect();
         let deletion = CheckedDeletion::new(&money, &connected, &archive, accept).await?;
+        warn_of_unbooked_refunds(&money, &directory).await?;
         let preview = format!(
             "event {title}: {}\nEvery node would delete its files, keys, rows, purses and users' names for good. \
              Only {} and the build directory would remain",
@@ -212,6 +214,19 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
     }
     let message = "the nodes are still freeing their disks: repeat the command to see their progress";
     Err(OpError::new(ErrorKind::Unavailable, message))
+}
+
+async fn warn_of_unbooked_refunds(money: &Money, directory: &BuildDir) -> Result<()> {
+    let returned = payment::cash::returned(&money.statement().await?.total);
+    let book = admin::money::cash::read(&*money.sources().kv, directory).await?;
+    let due = book.returns(None, returned).due_fen;
+    if !due.is_zero() {
+        eprintln!(
+            "hongbao: warning: {due} yuan are not booked as transferred to sponsors, and after a deletion their \
+             statements show that as due for good: see `hongbao refund show`"
+        );
+    }
+    Ok(())
 }
 
 async fn await_nodes(connected: &Connected, build: BuildId, patience: Duration) -> Progress {

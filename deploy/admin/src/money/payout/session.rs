@@ -17,6 +17,7 @@ use world::text::{grouped, printable};
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
+use crate::money::deletion::check_kept;
 use crate::money::payout::{self, PayoutStep};
 use crate::money::release::{TermsFile, Treasury, coverage};
 use crate::security::journal::End;
@@ -42,10 +43,11 @@ impl<'a> PayoutSession<'a> {
         build: &'a BuildDir,
         reason: &'a str,
     ) -> Result<PayoutSession<'a>> {
+        let kv = &*treasury.money().sources().kv;
+        check_kept(kv, build.manifest.build).await?;
         build.check_edition(connected).await?;
         // This machine's clock may be wrong.
         let now = payout::report(connected).await?.now_ms;
-        let kv = &*treasury.money().sources().kv;
         let purses = MandatedPurses::open(kv, build.manifest.build, build.signer, now).await;
         let purses = purses.map_err(|error| failure(error, &build.manifest.timezone))?;
         let purses = purses.in_month(month_began(now, &build.manifest.timezone).unwrap_or(now));

@@ -20,7 +20,7 @@ pub(super) async fn run(source: &Source, out: &Path, kind: FileKind, format: For
     for warning in warnings(&exported) {
         eprintln!("hongbao: {warning}");
     }
-    print(format, &exported, |exported| show(exported, &source.name))
+    print(format, &exported, |exported| show(exported, source))
 }
 
 fn not_written(mut error: OpError, out: &Path) -> OpError {
@@ -57,9 +57,9 @@ fn warnings(exported: &Exported<'_>) -> Vec<String> {
     warnings
 }
 
-fn show(exported: &Exported<'_>, name: &str) -> String {
+fn show(exported: &Exported<'_>, source: &Source) -> String {
     let Exported { file, event, build, summary, .. } = exported;
-    let event = event_title(event, name);
+    let event = event_title(event, &source.name);
     let sums = &summary.sums;
     let part = |part: Tally| format!("{} yuan in {} packets", yuan(part.fen.get()), grouped(part.count));
     let mut lines = vec![
@@ -81,6 +81,8 @@ fn show(exported: &Exported<'_>, name: &str) -> String {
         lines.push(
             "Do not pay from this list: hongbao pays these winners. See `hongbao payout status`.".to_owned(),
         );
+    } else if source.cash.paid_by_hand().is_some() {
+        lines.push("Do not pay from this list: finance has paid these winners by hand.".to_owned());
     } else if sums.pending.count > 0 {
         lines.push(
             "Do not pay pending packets before `hongbao reconcile run --credit` has credited them."

@@ -105,6 +105,13 @@ fn state_sentence(details: &EventDetails, wait: Option<Wait>, remains: Remains, 
             Wait::Payouts { cause: Unpaid::BackEndAnswer, .. } => {
                 " Look up each open order at the back end, and save the results as result.xlsx."
             }
+            Wait::Payouts { cause: Unpaid::Lapse, .. } => {
+                " Their winners are on hold, were refused, or won too little for an order. To pay one after all, use \
+                 `payout unhold` and `payout export`. A lapse returns the money to the sponsors."
+            }
+            Wait::Payouts { cause: Unpaid::Reroute, .. } => {
+                " The cluster no longer has their back end. Put it back, or pay them by file."
+            }
             _ => "",
         };
         return format!("It waits: {}.{task}", wait.summary(&summary.timezone));

@@ -27,6 +27,8 @@ pub(super) struct Due {
     paid_by_hand: Option<Fen>,
     /// Credited money of a refunded event that hongbao does not pay.
     to_pay_by_hand: Fen,
+    /// True if the event had no cash book at its launch.
+    may_lack_entries: bool,
     /// The build directory, quoted for a shell.
     directory: String,
 }
@@ -55,6 +57,7 @@ impl Due {
             way: book.way(),
             paid_by_hand: book.paid_by_hand(),
             to_pay_by_hand: if is_open { total.credited.fen } else { Fen::ZERO },
+            may_lack_entries: !book.is_from_launch(),
             directory: quoted(&build.path),
         }
     }
@@ -62,6 +65,7 @@ impl Due {
     /// Adds its fields to the statement's.
     pub fn add_to(&self, shown: &mut Value) {
         shown["way"] = json!(self.way);
+        shown["may_lack_entries"] = json!(self.may_lack_entries);
         shown["paid_by_hand_fen"] = json!(self.paid_by_hand.unwrap_or_default());
         for (at, SponsorDue { returns, doubtful, .. }) in self.sponsors.iter().enumerate() {
             let own = &mut shown["sponsors"][at];
@@ -90,7 +94,15 @@ impl Due {
             ));
         }
         let directory = &self.directory;
-        if self.sponsors.iter().any(|sponsor| !sponsor.returns.due_fen.is_zero()) {
+        let is_due = self.sponsors.iter().any(|sponsor| !sponsor.returns.due_fen.is_zero());
+        if self.may_lack_entries && (is_due || !self.to_pay_by_hand.is_zero()) {
+            lines.push(
+                "Check the bank's statement first: an earlier version launched this event, and recorded no transfer. \
+                 Book what finance has paid already, and do not pay it again."
+                    .to_owned(),
+            );
+        }
+        if is_due {
             lines.push(format!(
                 "Transfer each sum to its sponsor. Then book it: hongbao refund transferred --build {directory} \
                  --sponsor ID --reference NUMBER"
