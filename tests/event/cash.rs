@@ -144,7 +144,8 @@ fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
     desk.types("refund take-back --build build --sponsor 1 --yuan 50 --reference M-1 --yes").expect(0);
     assert_eq!(desk.json(&format!("{TRANSFER} T-1"))["entry"]["transferred"]["fen"], due - 5_000);
     assert_eq!(desk.json(&format!("{TRANSFER} T-1"))["changed"], false);
-    desk.types(&format!("{TRANSFER} T-2")).says(7, &["0.00 yuan are due"]);
+    desk.types(&format!("{TRANSFER} T-2 -o json"))
+        .says(7, &["0.00 yuan are due", r#""reason":"exceeds_due""#]);
     desk.check_ledger(0, 0);
     let statement = desk.json("export statement --build build --out statements")["sponsors"][0].take();
     assert_eq!(statement["due_fen"], 0, "{statement}");

@@ -128,6 +128,22 @@ pub enum Reason {
     ArchiveOutdated {
         build: BuildId,
     },
+    /// The event has another way of paying than the command needs.
+    OtherWay {
+        build: BuildId,
+    },
+    /// An earlier version ended the event without payouts, so finance may have paid its winners.
+    WayUnknown {
+        build: BuildId,
+    },
+    /// The reference is booked with this other sum.
+    ReferenceUsed {
+        fen: Fen,
+    },
+    /// Only this sum is due to the sponsor.
+    ExceedsDue {
+        fen: Fen,
+    },
 
     /// The build was restored from a snapshot, and has not caught up.
     Behind {

@@ -18,7 +18,7 @@ use world::mutant::{Mutant, armed};
 
 use crate::advice::Command;
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::money::release::{Revision, RevisionPlan, Treasury};
 use crate::money::{payout, restored};
@@ -110,7 +110,7 @@ pub fn check_way(build: BuildId, way: Option<Way>, backend: Option<Backend>) -> 
         "the winners of build {build} are paid {way}, not {wanted}. If none of them has been paid, two \
          treasurers can change that with `hongbao payout reroute --build DIR`"
     );
-    let refusal = OpError::new(ErrorKind::Refused, message);
+    let refusal = OpError::new(ErrorKind::Refused, message).because(Reason::OtherWay { build });
     // Only finance knows whether it has paid by hand, so no program is told to go on.
     Err(if way == Way::ByHand { refusal } else { refusal.advising(Command::PayoutReroute.of(build)) })
 }
@@ -139,7 +139,8 @@ impl Treasury {
              `hongbao payout by-hand --build DIR`. If it has paid nobody, run `hongbao payout reroute --build DIR`",
             self.build().title()
         );
-        Err(OpError::new(ErrorKind::Refused, message))
+        let build = self.build().manifest.build;
+        Err(OpError::new(ErrorKind::Refused, message).because(Reason::WayUnknown { build }))
     }
 
     /// Returns the entry that [`Treasury::book`] would add. Changes nothing.
@@ -180,7 +181,8 @@ impl Treasury {
                 "event {} keeps its way of paying, because finance has paid its winners by hand",
                 self.build().title()
             );
-            return Err(OpError::new(ErrorKind::Refused, message));
+            let build = self.build().manifest.build;
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::OtherWay { build }));
         }
         let way = Way::of(payout::report(connected).await?.backend);
         Ok(BookingPlan {
@@ -195,7 +197,8 @@ impl Treasury {
         let title = self.build().title();
         if self.terms_in_force().await?.is_some() {
             let message = format!("hongbao pays the winners of event {title}: see `hongbao payout status`");
-            return Err(OpError::new(ErrorKind::Refused, message));
+            let build = self.build().manifest.build;
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::OtherWay { build }));
         }
         self.check_refunded().await?;
         Ok(self.money().statement().await?.total.credited.fen)
@@ -209,7 +212,8 @@ impl Treasury {
             "event {} is not refunded, so its sums may change: finish it first",
             self.build().title()
         );
-        Err(OpError::new(ErrorKind::Refused, message))
+        let build = self.build().manifest.build;
+        Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build }))
     }
 
     async fn plan_settlement(
@@ -227,7 +231,9 @@ impl Treasury {
                 let message = format!(
                     "{reference:?} is booked with {booked} yuan: give a further sum another --reference"
                 );
-                return Err(OpError::new(ErrorKind::Conflict, message));
+                return Err(
+                    OpError::new(ErrorKind::Conflict, message).because(Reason::ReferenceUsed { fen: booked })
+                );
             }
             return Ok(known.fact.clone());
         }
@@ -243,7 +249,7 @@ impl Treasury {
                 "{due} yuan are due to sponsor {sponsor}, so {fen} yuan cannot be booked: see `hongbao refund show \
                  --build DIR`"
             );
-            return Err(OpError::new(ErrorKind::Refused, message));
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::ExceedsDue { fen: due }));
         }
         Ok(kind(Settlement { fen, ..named }))
     }
