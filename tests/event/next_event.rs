@@ -38,7 +38,7 @@ impl Desk {
         lost
     }
 
-    /// Copies the build directory to `elsewhere/build`, where no command looks for it.
+    /// Copies the build directory to `elsewhere/build`, where a catch-up of `build` does not find it.
     fn copy_elsewhere(&self) {
         fs::create_dir(self.file("elsewhere")).expect("created");
         run(Command::new("cp").arg("-a").arg(self.file("build")).arg(self.file("elsewhere"))).expect(0);

@@ -137,6 +137,7 @@ const PURE: &[&str] = &[
     "access/client/src/priority.rs",
     "payment/src/books",
     "payment/src/ledger.rs",
+    "payment/finance/src/ledger/months.rs",
     "payment/plan/src/amend/assemble.rs",
     "payment/plan/src/amend/rest.rs",
     "deploy/node/src/event/amend/switch",

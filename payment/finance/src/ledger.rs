@@ -421,7 +421,7 @@ impl<'a> Journal<'a> {
         [transaction.debit(), transaction.credit()].map(|account| self.file.names.account(account))
     }
 
-    /// Writes the sums. A ledger with details gets only the corrections, which it moves out of their closed months.
+    /// Writes the sums. A detailed ledger gets only the corrections, each with a line that offsets it in its month.
     fn write_sums(&mut self, closed: &mut ClosedMonths) -> Result<()> {
         let mut books = Vec::new();
         for ((date, kind, batches @ [batch, to], reference), fen) in std::mem::take(&mut self.sums) {

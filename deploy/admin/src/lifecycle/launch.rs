@@ -161,8 +161,8 @@ impl<'a> Procedure<'a> {
         demand.check_before_payouts(settings, options.follows, &manifest.timezone)
     }
 
-    /// Refuses a running event its first follower if the back end cannot pay for that long. Large prizes are no
-    /// obstacle any more, because the other winners have to be paid.
+    /// Refuses to start a running event's first follower if the back end cannot pay until the event ends. It ignores
+    /// the size of prizes, because the other winners still have to be paid.
     async fn check_follower_lasts(
         &self,
         event: &EventRecord,

@@ -21,7 +21,7 @@ pub struct Remains {
     pub to_pay_by_hand: Fen,
     /// Money that finance has to transfer to sponsors, or has not booked yet.
     pub to_transfer: Fen,
-    /// The time until which payments may come back. A payment that comes back can be booked only while the event is kept.
+    /// The time until which payments may come back. They can be booked only while the event is kept.
     pub returns_until: Option<UnixMs>,
 }
 

@@ -257,9 +257,11 @@ impl Run<'_> {
     /// Keeps payers from paying again what a bank has paid before them.
     async fn check_bank_orders(&self, signed: &SignedTerms, others: &[BuildDir]) -> Result<()> {
         let terms = &signed.terms;
-        if !self.restored.is_behind()
-            || !self.treasury.lacks_bank_orders(terms, others, self.restored.saved_ms).await?
-        {
+        if !self.restored.is_behind() {
+            return Ok(());
+        }
+        let lacks_orders = self.treasury.lacks_bank_orders(terms, others, self.restored.saved_ms).await?;
+        if !lacks_orders {
             return Ok(());
         }
         let build = self.treasury.build();

@@ -82,7 +82,7 @@ pub struct DeployArgs {
     /// Plan the amendment of --build into this directory first, and push it
     #[arg(long, requires = "changes")]
     out: Option<PathBuf>,
-    /// Take the amendment back. That is possible until a slot that it changes begins
+    /// Undo the amendment. That is possible until a slot that it changes begins
     #[arg(long, conflicts_with = "out")]
     undo: bool,
     /// Check the amendment and show the result, but leave the event as it is. --out still plans and pushes

@@ -56,7 +56,7 @@ pub enum ExportCommand {
         #[arg(long, value_name = "ID")]
         sponsor: Option<String>,
     },
-    /// Write the event's double-entry postings, for accounting
+    /// Write the event's double-entry postings, and close the months before this one
     Ledger {
         #[command(flatten)]
         origin: Origin,

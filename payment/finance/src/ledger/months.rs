@@ -75,7 +75,7 @@ impl Default for ClosedMonths {
 }
 
 impl ClosedMonths {
-    /// Takes the closings of another directory, if it has further ones. Where the two differ, the earlier one counts.
+    /// Merges another directory's closings. If the two histories diverge, the one that closed first is kept.
     pub fn merge(&mut self, other: ClosedMonths) {
         let common =
             self.closings.iter().zip(&other.closings).take_while(|(own, theirs)| own == theirs).count();

@@ -60,7 +60,7 @@ pub struct Rider {
 pub struct BankOrders {
     /// The time of the last one.
     pub until_ms: UnixMs,
-    /// The most that one purse has. Payers take the store's word for these, so finance signs their number.
+    /// The maximum number of them in one purse. It limits the results that payers accept from the store.
     pub per_purse_max: u16,
 }
 
@@ -91,7 +91,7 @@ impl Terms {
         self.after_bank().map(|bank| bank.until_ms)
     }
 
-    /// Returns true if a bank had this order before today's payers took over.
+    /// Returns true if a bank had this order before the payers of these terms took over.
     pub fn precedes_payers(&self, order: &Order) -> bool {
         self.backend != Backend::File && order.by_file && Some(order.made_ms) <= self.bank_until_ms()
     }

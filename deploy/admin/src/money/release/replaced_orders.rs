@@ -21,8 +21,8 @@ fn latest(terms: &Terms) -> Option<UnixMs> {
     terms.rider.as_ref().map(|rider| rider.latest_ms)
 }
 
-/// Returns the file which says that a directory has the orders from before a change to these terms, or to earlier ones
-/// that these only extend.
+/// Returns the path of the file that marks a directory as having the replaced back end's orders. An extension of the
+/// deadline keeps that path.
 fn reroute_mark(build: &BuildDir, terms: &Terms) -> PathBuf {
     let name = match terms.bank_until_ms().filter(|_| terms.backend != Backend::File) {
         Some(until) => format!("payouts/bank-until-{}", until.0),
@@ -85,7 +85,7 @@ impl Treasury {
         if self.has_kept_orders(terms, others) {
             return Ok(false);
         }
-        // An interrupted catch-up has put the terms in force already, so they alone show nothing.
+        // An interrupted catch-up may have put these terms in force, so the snapshot's time and the orders count too.
         let in_cluster = self.terms_in_cluster().await?.and_then(|signed| signed.terms.bank_until_ms());
         let mut lacks = in_cluster != Some(until_ms) || saved_ms < until_ms;
         let mut purses = Purses::new(self.kv(), terms.build);
@@ -100,8 +100,8 @@ impl Treasury {
     }
 }
 
-/// Refuses to go on without a bank's orders. Payers would pay them again, so their loss can be accepted only after the
-/// deadline, and with statements.
+/// Refuses to catch up without a bank's orders, which payers would pay again. Treasurers can accept their loss only
+/// after the deadline, and with statements.
 pub(crate) fn check_loss_of_bank_orders(
     terms: &Terms,
     is_accepted: bool,

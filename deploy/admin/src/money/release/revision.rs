@@ -171,6 +171,7 @@ impl Case<'_> {
     fn check_payable(&self, settings: &Settings, terms: &Terms) -> Result<()> {
         let end = self.last_open.unwrap_or(self.now);
         let demand = Demand { begin: self.now, end, largest_packet: self.history.largest_owed };
+        // The first check advises an extension, which only terms in force can get. So the second words the refusal.
         demand
             .check_against(terms, settings, self.timezone)
             .or_else(|_| demand.check_before_payouts(settings, true, self.timezone))
@@ -280,7 +281,8 @@ impl Treasury {
         } else if before.backend == terms.backend {
             self.check_may_reroute(configured, report.backend).await?;
             if terms.backend == Backend::File {
-                PayoutSession::open(connected, self, &self.build, "").await?.check_bank_files().await?;
+                let session = PayoutSession::open(connected, self, &self.build, "").await?;
+                session.check_bank_files().await?;
             }
         } else if terms.backend == Backend::File || history.allows_payers() {
             // An interrupted command has signed these terms.

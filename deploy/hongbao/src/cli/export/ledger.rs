@@ -28,7 +28,7 @@ pub(crate) async fn write_ledger(
     let mut closed = ClosedMonths::default();
     issued::read_all(build, CLOSED_MONTHS)?.into_iter().for_each(|months| closed.merge(months));
     let draft = ledger::draft(source, &mut closed, out, kind, detail).await.map_err(failure)?;
-    // A restored cluster's books lack what happened after the snapshot. Not every reader may ask that.
+    // A restored cluster closes no month until it has caught up. A caller who cannot read that record closes them.
     let restored = restored::read(&*source.kv, source.manifest.build).await.unwrap_or_default();
     if !restored.is_some_and(|restored| restored.is_behind()) {
         issued::write(build, CLOSED_MONTHS, &closed, "the next ledger may change a past month");

@@ -100,7 +100,8 @@ impl Case<'_> {
         let mut next = self.with_terms(signed, &build)?;
         let deed = self.deed(known, &describe_revision(known, &signed.terms, &build));
         ErrorKind::Refused.unless(self.holds(Scope::Revise, &deed), || {
-            "these terms are not approved: ask with `hongbao payout extend` or `payout readdress`".to_owned()
+            "these terms are not approved: ask with `hongbao payout extend`, `readdress` or `reroute`"
+                .to_owned()
         })?;
         next.grants.retain(|grant| grant.scope != Scope::Revise);
         let notes = Vec::from_iter(self.note_on_terms(&signed.terms, &build));
