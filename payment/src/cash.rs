@@ -78,7 +78,7 @@ impl fmt::Display for Way {
 
 /// A part of what is due to a sponsor that is no longer due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settlement {
+pub struct RefundPart {
     pub sponsor_id: u32,
     pub fen: Fen,
     /// The bank's number of the transfer, or finance's own. A sponsor has each only once.
@@ -111,9 +111,9 @@ pub enum Fact {
         fen: Fen,
     },
     /// Finance has transferred a refund.
-    Transferred(Settlement),
+    Transferred(RefundPart),
     /// A deposit was booked, and never arrived.
-    TakenBack(Settlement),
+    TakenBack(RefundPart),
     /// An export is about to store orders that have this time.
     Export {
         made_ms: UnixMs,
@@ -141,14 +141,14 @@ pub enum Fact {
 impl Fact {
     /// Returns the end of its key.
     pub fn name(&self) -> String {
-        let of = |kind: &str, settlement: &Settlement| {
-            format!("{kind}/{}/{}", settlement.sponsor_id, Digest::of(settlement.reference.as_bytes()))
+        let of = |kind: &str, refund_part: &RefundPart| {
+            format!("{kind}/{}/{}", refund_part.sponsor_id, Digest::of(refund_part.reference.as_bytes()))
         };
         match self {
             Fact::Way { number, .. } => way_name(*number),
             Fact::PaidByHand { .. } => PAID_BY_HAND.to_owned(),
-            Fact::Transferred(settlement) => of("transferred", settlement),
-            Fact::TakenBack(settlement) => of("taken-back", settlement),
+            Fact::Transferred(refund_part) => of("transferred", refund_part),
+            Fact::TakenBack(refund_part) => of("taken-back", refund_part),
             Fact::Export { made_ms } => format!("export/{}", made_ms.0),
             Fact::BankFile(file) => format!("file/{:010}", file.number),
             Fact::Omitted { made_ms, .. } => format!("omitted/{}", made_ms.0),
@@ -158,9 +158,9 @@ impl Fact {
         }
     }
 
-    pub fn settlement(&self) -> Option<&Settlement> {
+    pub fn refund_part(&self) -> Option<&RefundPart> {
         match self {
-            Fact::Transferred(settlement) | Fact::TakenBack(settlement) => Some(settlement),
+            Fact::Transferred(refund_part) | Fact::TakenBack(refund_part) => Some(refund_part),
             _ => None,
         }
     }
@@ -324,8 +324,8 @@ impl CashBook {
     pub fn returns(&self, sponsor_id: Option<u32>, returned: Fen) -> Returns {
         let mut returns = Returns { due_fen: returned, ..Returns::default() };
         for Entry { fact, .. } in self.0.values() {
-            let is_own = |settlement: &&Settlement| sponsor_id.is_none_or(|id| id == settlement.sponsor_id);
-            let Some(Settlement { fen, .. }) = fact.settlement().filter(is_own) else { continue };
+            let is_own = |refund_part: &&RefundPart| sponsor_id.is_none_or(|id| id == refund_part.sponsor_id);
+            let Some(RefundPart { fen, .. }) = fact.refund_part().filter(is_own) else { continue };
             let sum = match fact {
                 Fact::Transferred(_) => &mut returns.transferred_fen,
                 _ => &mut returns.taken_back_fen,
@@ -410,7 +410,7 @@ mod tests {
     #[test]
     fn a_reference_counts_once() {
         let mut book = book(&SAMPLES[3..4]);
-        let again = Settlement { sponsor_id: 7, fen: Fen::new(1), reference: "T-1".to_owned() };
+        let again = RefundPart { sponsor_id: 7, fen: Fen::new(1), reference: "T-1".to_owned() };
         book.add(Entry { format: FORMAT, booked_ms: UnixMs(9), fact: Fact::Transferred(again) });
         assert_eq!(book.returns(Some(7), Fen::new(1_000)).transferred_fen.get(), 300);
     }

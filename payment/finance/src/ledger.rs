@@ -338,23 +338,23 @@ impl<'a> Journal<'a> {
                 | Fact::Refund {}
                 | Fact::Lapse { .. } => continue,
                 Fact::PaidByHand { fen } => (Kind::Paid, *fen),
-                Fact::Transferred(settlement) => (Kind::Transferred, settlement.fen),
-                Fact::TakenBack(settlement) => (Kind::TakenBack, settlement.fen),
+                Fact::Transferred(refund_part) => (Kind::Transferred, refund_part.fen),
+                Fact::TakenBack(refund_part) => (Kind::TakenBack, refund_part.fen),
             };
-            let settlement = entry.fact.settlement();
+            let refund_part = entry.fact.refund_part();
             let date = self.date(entry.booked_ms)?;
             let mut undivided = amount;
             // Money that was due on that day comes first, so that a later lapse changes no earlier transfer.
             for until in [date, Date::MAX] {
                 let batches = self.source.manifest.batches.iter();
                 for batch in
-                    batches.filter(|batch| settlement.is_none_or(|own| own.sponsor_id == batch.sponsor_id))
+                    batches.filter(|batch| refund_part.is_none_or(|own| own.sponsor_id == batch.sponsor_id))
                 {
                     let empty = Transaction::sum(date, kind, batch.batch, Fen::ZERO);
                     let amount = undivided.min(self.owed(empty.debit(), batch.batch, until));
                     undivided = undivided.checked_sub(amount).expect("it is the lesser");
                     let reference =
-                        settlement.map(|settlement| settlement.reference.clone()).unwrap_or_default();
+                        refund_part.map(|refund_part| refund_part.reference.clone()).unwrap_or_default();
                     self.add(Transaction { amount, reference, ..empty })?;
                 }
             }

@@ -369,13 +369,13 @@ impl Statement {
 
     /// Returns the line of an entry of the cash book, if that concerns this sponsor.
     fn entry_line(&self, entry: &Entry, source: &Source) -> Option<Line> {
-        let settlement = entry.fact.settlement().filter(|it| it.sponsor_id == self.money.sponsor_id)?;
-        let detail = format!("{}, {}", shown_time(source, entry.booked_ms), settlement.reference);
+        let refund_part = entry.fact.refund_part().filter(|it| it.sponsor_id == self.money.sponsor_id)?;
+        let detail = format!("{}, {}", shown_time(source, entry.booked_ms), refund_part.reference);
         let line = match entry.fact {
             Fact::Transferred(_) => Line::text("Less: transferred to you", "减：已退还", detail),
             _ => Line::text("Less: deposit that never arrived", "减：未到账的出资", detail),
         };
-        Some(Line { amount: Some(settlement.fen), ..line })
+        Some(Line { amount: Some(refund_part.fen), ..line })
     }
 
     /// Returns all that was booked to go back to the sponsor: the refund and the lapsed money.

@@ -22,7 +22,7 @@ const LONG_DELIMITERS: [&str; 3] = ["|!|", "|!", "|@|"];
 const UNIT_SEPARATOR: u8 = 0x1f;
 /// Room for one full sheet of payments, and a cover. Comparing a row with the books takes about 350 bytes.
 const WORKBOOK_LIMITS: Limits =
-    Limits { unpacked_bytes_max: 2 << 30, held_bytes_max: 352 << 20, row_bytes: 160, rows_max: 1_100_000 };
+    Limits { unpacked_bytes_max: 2 << 30, memory_bytes_max: 352 << 20, row_bytes: 160, rows_max: 1_100_000 };
 /// Text in one row of a workbook, which stores equal texts once.
 const ROW_BYTES_MAX: usize = 1 << 20;
 

@@ -19,7 +19,7 @@ mod xml;
 pub(crate) use self::archive::Limits;
 use self::archive::{COMPOUND_FILE_MAGIC, ZIP_MAGIC, unreadable};
 use self::merged::Merged;
-use self::tab::HeldTab;
+use self::tab::LoadedTab;
 pub use self::tab::Tab;
 use self::xlsx::Streamed;
 use crate::date::Epoch;
@@ -27,7 +27,7 @@ use crate::error::ReadError;
 use crate::row::Cell;
 
 /// Memory for the shared texts and styles of a workbook whose reader keeps all cells too.
-const HELD_BYTES_MAX: u64 = 96 << 20;
+const MEMORY_BYTES_MAX: u64 = 96 << 20;
 
 /// The cells of a sheet that hold something, each with the number of its row.
 pub type Cells<'a> = Box<dyn Iterator<Item = Result<(usize, Cell), ReadError>> + 'a>;
@@ -40,7 +40,7 @@ pub struct Workbook<'a> {
 
 enum Content<'a> {
     Streamed(Box<Streamed<'a>>),
-    Held(Vec<HeldTab>),
+    Loaded(Vec<LoadedTab>),
 }
 
 pub fn is_workbook(bytes: &[u8]) -> bool {
@@ -49,19 +49,23 @@ pub fn is_workbook(bytes: &[u8]) -> bool {
 
 impl<'a> Workbook<'a> {
     pub fn open(bytes: &'a [u8], unpacked_bytes_max: u64) -> Result<Workbook<'a>, ReadError> {
-        let limits =
-            Limits { unpacked_bytes_max, held_bytes_max: HELD_BYTES_MAX, row_bytes: 0, rows_max: u64::MAX };
+        let limits = Limits {
+            unpacked_bytes_max,
+            memory_bytes_max: MEMORY_BYTES_MAX,
+            row_bytes: 0,
+            rows_max: u64::MAX,
+        };
         Workbook::within(bytes, limits)
     }
 
     pub(crate) fn within(bytes: &'a [u8], limits: Limits) -> Result<Workbook<'a>, ReadError> {
         if bytes.starts_with(COMPOUND_FILE_MAGIC) {
-            let (tabs, epoch) = xls::read(bytes, limits.held_bytes_max)?;
-            return Ok(Workbook { content: Content::Held(tabs), epoch });
+            let (tabs, epoch) = xls::read(bytes, limits.memory_bytes_max)?;
+            return Ok(Workbook { content: Content::Loaded(tabs), epoch });
         }
         let survey = archive::measure(bytes, limits)?.survey;
-        if let Some(tabs) = ods::read(bytes, limits.held_bytes_max)? {
-            return Ok(Workbook { content: Content::Held(tabs), epoch: Epoch::Year1900 });
+        if let Some(tabs) = ods::read(bytes, limits.memory_bytes_max)? {
+            return Ok(Workbook { content: Content::Loaded(tabs), epoch: Epoch::Year1900 });
         }
         let streamed = Streamed::open(bytes, survey)?;
         Ok(Workbook { epoch: streamed.epoch(), content: Content::Streamed(Box::new(streamed)) })
@@ -74,7 +78,7 @@ impl<'a> Workbook<'a> {
     pub fn tabs(&self) -> Vec<Tab> {
         match &self.content {
             Content::Streamed(streamed) => streamed.tabs(),
-            Content::Held(tabs) => tabs.iter().map(|held| held.tab.clone()).collect(),
+            Content::Loaded(tabs) => tabs.iter().map(|loaded| loaded.tab.clone()).collect(),
         }
     }
 
@@ -87,7 +91,7 @@ impl<'a> Workbook<'a> {
             Content::Streamed(streamed) => {
                 (streamed.merged(tab)?, streamed.ruled(tab)?, Box::new(streamed.cells(tab)?))
             }
-            Content::Held(tabs) => {
+            Content::Loaded(tabs) => {
                 let held = find(tabs, tab)?;
                 (held.merged.clone(), held.ruled, Box::new(held.cells.iter().cloned().map(Ok)))
             }
@@ -101,8 +105,8 @@ impl<'a> Workbook<'a> {
     }
 }
 
-fn find<'t>(tabs: &'t [HeldTab], name: &str) -> Result<&'t HeldTab, ReadError> {
-    tabs.iter().find(|held| held.tab.name == name).ok_or_else(|| unreadable("a sheet is missing"))
+fn find<'t>(tabs: &'t [LoadedTab], name: &str) -> Result<&'t LoadedTab, ReadError> {
+    tabs.iter().find(|loaded| loaded.tab.name == name).ok_or_else(|| unreadable("a sheet is missing"))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 use std::path::PathBuf;
 
 use kvsvr::api::Kv;
-use payment::cash::{self, CashBook, Entry, Fact, Settlement, Way};
+use payment::cash::{self, CashBook, Entry, Fact, RefundPart, Way};
 use payment::payout::settings::Backend;
 use serde::{Deserialize, Serialize};
 use ticket::control::{FORMAT, decode, encode};
@@ -44,7 +44,7 @@ pub enum Booking {
         fen: Option<Fen>,
         reference: String,
     },
-    TakenBack(Settlement),
+    TakenBack(RefundPart),
 }
 
 /// An entry that has changed nothing yet.
@@ -155,10 +155,10 @@ impl Treasury {
             Booking::Reroute => return self.plan_reroute(connected, &in_cluster, &book).await,
             Booking::PaidByHand => Fact::PaidByHand { fen: self.credited_for_hand().await? },
             Booking::Transferred { sponsor_id, fen, reference } => {
-                self.plan_settlement(Fact::Transferred, &book, sponsor_id, fen, reference).await?
+                self.plan_refund_part(Fact::Transferred, &book, sponsor_id, fen, reference).await?
             }
-            Booking::TakenBack(Settlement { sponsor_id, fen, reference }) => {
-                self.plan_settlement(Fact::TakenBack, &book, sponsor_id, Some(fen), reference).await?
+            Booking::TakenBack(RefundPart { sponsor_id, fen, reference }) => {
+                self.plan_refund_part(Fact::TakenBack, &book, sponsor_id, Some(fen), reference).await?
             }
         };
         Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact, revises_terms: false })
@@ -216,17 +216,17 @@ impl Treasury {
         Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build }))
     }
 
-    async fn plan_settlement(
+    async fn plan_refund_part(
         &self,
-        kind: fn(Settlement) -> Fact,
+        kind: fn(RefundPart) -> Fact,
         book: &CashBook,
         sponsor_id: u32,
         fen: Option<Fen>,
         reference: String,
     ) -> Result<Fact> {
-        let named = Settlement { sponsor_id, fen: Fen::ZERO, reference: reference.trim().to_owned() };
+        let named = RefundPart { sponsor_id, fen: Fen::ZERO, reference: reference.trim().to_owned() };
         if let Some(known) = book.get(&kind(named.clone()).name()) {
-            let booked = known.fact.settlement().map(|known| known.fen).unwrap_or_default();
+            let booked = known.fact.refund_part().map(|known| known.fen).unwrap_or_default();
             if fen.is_some_and(|fen| fen != booked) {
                 let message = format!(
                     "{reference:?} is booked with {booked} yuan: give a further sum another --reference"
@@ -251,7 +251,7 @@ impl Treasury {
             );
             return Err(OpError::new(ErrorKind::Refused, message).because(Reason::ExceedsDue { fen: due }));
         }
-        Ok(kind(Settlement { fen, ..named }))
+        Ok(kind(RefundPart { fen, ..named }))
     }
 
     /// Adds the planned entry. `Refused` until a second treasurer has approved it. It is safe to repeat.

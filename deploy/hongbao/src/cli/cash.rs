@@ -9,7 +9,7 @@ use admin::money::release::Treasury;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use finance::sponsor::find_sponsor;
-use payment::cash::{Fact, Settlement};
+use payment::cash::{Fact, RefundPart};
 use serde_json::json;
 use shell::options::{Place, Why};
 use shell::output::{Format, print};
@@ -54,7 +54,7 @@ impl SponsorArgs {
 
     /// Runs `refund take-back`.
     pub(super) async fn take_back(self, fen: Fen, format: Format) -> Result<()> {
-        let booking = |sponsor_id, reference| Booking::TakenBack(Settlement { sponsor_id, fen, reference });
+        let booking = |sponsor_id, reference| Booking::TakenBack(RefundPart { sponsor_id, fen, reference });
         self.run(booking, format).await
     }
 
@@ -122,10 +122,10 @@ fn describe(plan: &BookingPlan, build: &BuildDir) -> String {
         | Fact::Refund {}
         | Fact::Lapse { .. } => plan.fact.name(),
         Fact::PaidByHand { fen } => format!("finance has paid all winners by hand, {fen} yuan"),
-        Fact::Transferred(Settlement { sponsor_id, fen, reference }) => {
+        Fact::Transferred(RefundPart { sponsor_id, fen, reference }) => {
             format!("{fen} yuan were transferred to sponsor {} ({reference})", sponsor(sponsor_id))
         }
-        Fact::TakenBack(Settlement { sponsor_id, fen, reference }) => {
+        Fact::TakenBack(RefundPart { sponsor_id, fen, reference }) => {
             format!(
                 "{fen} yuan of sponsor {} never arrived, and are not refunded ({reference})",
                 sponsor(sponsor_id)

@@ -9,7 +9,7 @@ use admin::money::deletion::check_kept;
 use admin::security::journal;
 use kvsvr::api::{Compare, Kv};
 use payment::cash::{
-    self, CashBook, Entry, Fact, PAID_BY_HAND, REFERENCE_CHARS_MAX, Settlement, Way, way_name,
+    self, CashBook, Entry, Fact, PAID_BY_HAND, REFERENCE_CHARS_MAX, RefundPart, Way, way_name,
 };
 use payment::payout::mandate::{Mandate, Scope, mandate_key};
 use ticket::control::{EventState, FORMAT};
@@ -106,8 +106,8 @@ pub(crate) fn way_unchanged(build: BuildId, book: &CashBook) -> Vec<Compare> {
 fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Result<Vec<String>> {
     let refused = |message: &str| Err(OpError::new(ErrorKind::Refused, message));
     let rival = match fact {
-        Fact::Transferred(settlement) | Fact::TakenBack(settlement) => {
-            return check_settlement(settlement).map(|()| Vec::new());
+        Fact::Transferred(refund_part) | Fact::TakenBack(refund_part) => {
+            return check_refund_part(refund_part).map(|()| Vec::new());
         }
         Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => {
             return Ok(Vec::new());
@@ -130,7 +130,7 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
     Ok(vec![mandate_key(build), cash::prefix(build) + &rival])
 }
 
-fn check_settlement(Settlement { fen, reference, .. }: &Settlement) -> Result<()> {
+fn check_refund_part(RefundPart { fen, reference, .. }: &RefundPart) -> Result<()> {
     let is_plain = !reference.contains(char::is_control);
     if fen.is_zero() || !is_plain || !(1..=REFERENCE_CHARS_MAX).contains(&reference.chars().count()) {
         let message = format!(
@@ -153,10 +153,10 @@ fn describe(fact: &Fact, before: Option<Way>) -> String {
         Fact::Refund {} | Fact::UnnumberedFile { .. } => fact.name(),
         Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),
         Fact::PaidByHand { fen } => format!("book that finance has paid all winners by hand, {fen} yuan"),
-        Fact::Transferred(Settlement { sponsor_id, fen, reference }) => {
+        Fact::Transferred(RefundPart { sponsor_id, fen, reference }) => {
             format!("book that {fen} yuan were transferred to sponsor {sponsor_id}, reference {reference:?}")
         }
-        Fact::TakenBack(Settlement { sponsor_id, fen, reference }) => format!(
+        Fact::TakenBack(RefundPart { sponsor_id, fen, reference }) => format!(
             "take back {fen} yuan that sponsor {sponsor_id} never paid in, and so does not get back, reference \
              {reference:?}"
         ),

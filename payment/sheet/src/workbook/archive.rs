@@ -24,7 +24,7 @@ const STYLES_BYTES_MAX: u64 = 16 << 20;
 pub(crate) struct Limits {
     pub unpacked_bytes_max: u64,
     /// Memory for all that is kept while cells are streamed.
-    pub held_bytes_max: u64,
+    pub memory_bytes_max: u64,
     /// Memory that the caller keeps for each row.
     pub row_bytes: u64,
     /// Rows of all sheets together.
@@ -47,7 +47,7 @@ pub(super) fn measure(bytes: &[u8], limits: Limits) -> Result<Meter, ReadError> 
         return Err(too_large(format!("the workbook has more than {PARTS_MAX} parts")));
     }
     let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(unreadable)?;
-    let mut meter = Meter::new(limits.held_bytes_max, limits.row_bytes, limits.rows_max);
+    let mut meter = Meter::new(limits.memory_bytes_max, limits.row_bytes, limits.rows_max);
     let mut unpacked: u64 = 0;
     for index in 0..archive.len() {
         let part = archive.by_index(index).map_err(unreadable)?;

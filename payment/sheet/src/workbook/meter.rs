@@ -50,8 +50,8 @@ pub(super) struct Survey {
 
 pub(super) struct Meter {
     pub survey: Survey,
-    held_bytes: u64,
-    held_bytes_max: u64,
+    memory_bytes: u64,
+    memory_bytes_max: u64,
     row_bytes: u64,
     rows: u64,
     rows_max: u64,
@@ -89,8 +89,8 @@ pub(super) fn damaged(what: &str) -> ReadError {
 }
 
 impl Meter {
-    pub fn new(held_bytes_max: u64, row_bytes: u64, rows_max: u64) -> Meter {
-        Meter { survey: Survey::default(), held_bytes: 0, held_bytes_max, row_bytes, rows: 0, rows_max }
+    pub fn new(memory_bytes_max: u64, row_bytes: u64, rows_max: u64) -> Meter {
+        Meter { survey: Survey::default(), memory_bytes: 0, memory_bytes_max, row_bytes, rows: 0, rows_max }
     }
 
     /// Measures a part as far as it is XML. calamine can read no further.
@@ -114,7 +114,7 @@ impl Meter {
                     keeps_texts |= matches!(element.local_name().as_ref(), "si" | "definedName");
                     part.enter(&element, len)?;
                     self.survey.add(&element);
-                    self.held_bytes += self.memory_of(&element, len, &mut part)?;
+                    self.memory_bytes += self.memory_of(&element, len, &mut part)?;
                 }
                 Ok(Event::End(_)) => part.leave(),
                 Err(Error::IllFormed(IllFormedError::MismatchedEndTag { .. })) => {
@@ -123,11 +123,11 @@ impl Meter {
                 Ok(Event::Eof) | Err(_) => return Ok(()),
                 Ok(_) => {
                     part.gather(len)?;
-                    self.held_bytes += if keeps_texts { len } else { 0 };
+                    self.memory_bytes += if keeps_texts { len } else { 0 };
                 }
             }
-            if self.held_bytes > self.held_bytes_max {
-                let limit = self.held_bytes_max >> 20;
+            if self.memory_bytes > self.memory_bytes_max {
+                let limit = self.memory_bytes_max >> 20;
                 return Err(too_large(format!(
                     "the workbook's texts, styles and rows need more than {limit} MiB"
                 )));

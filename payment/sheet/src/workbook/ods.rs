@@ -20,7 +20,7 @@ use super::archive::unreadable;
 use super::merged::Range;
 use super::meter::too_large;
 use super::pattern::show;
-use super::tab::{CELL_BYTES, HeldTab, Tab, content, days};
+use super::tab::{CELL_BYTES, LoadedTab, Tab, content, days};
 use super::xml::{self, Archive, attribute};
 use crate::date::{Epoch, SECONDS_PER_DAY};
 use crate::error::ReadError;
@@ -32,9 +32,9 @@ const ASIDES: [&str; 4] = ["annotation", "frame", "custom-shape", "shapes"];
 
 #[derive(Default)]
 struct Document {
-    tabs: Vec<HeldTab>,
-    held_bytes: u64,
-    held_bytes_max: u64,
+    tabs: Vec<LoadedTab>,
+    memory_bytes: u64,
+    memory_bytes_max: u64,
     styles: Styles,
     open_elements: usize,
     /// Depth within one of [`ASIDES`].
@@ -42,7 +42,7 @@ struct Document {
     is_in_paragraph: bool,
     /// For each open span of text, whether it is struck through; `None` if its cell decides.
     spans: Vec<Option<bool>>,
-    sheet: HeldTab,
+    sheet: LoadedTab,
     columns: Vec<Columns>,
     rows_before: usize,
     /// The cells of the open group of conditional formats.
@@ -84,12 +84,12 @@ struct OpenCell {
 }
 
 /// Returns the sheets; `None` if the archive is not an OpenDocument.
-pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<Option<Vec<HeldTab>>, ReadError> {
+pub(super) fn read(bytes: &[u8], memory_bytes_max: u64) -> Result<Option<Vec<LoadedTab>>, ReadError> {
     let mut archive = Archive::new(Cursor::new(Cow::Borrowed(bytes))).map_err(unreadable)?;
     if archive.by_name("content.xml").is_err() {
         return Ok(None);
     }
-    let mut document = Document { held_bytes_max, ..Document::default() };
+    let mut document = Document { memory_bytes_max, ..Document::default() };
     for name in ["styles.xml", "content.xml"] {
         if let Ok(part) = archive.by_name(name) {
             document.read(BufReader::new(part))?;
@@ -141,7 +141,7 @@ impl Document {
                 self.columns.clear();
                 self.sheet.tab = Tab { name: text_of("name"), is_visible, has_cells: true };
                 self.rows_before = 0;
-                self.hold((size_of::<HeldTab>() + self.sheet.tab.name.len()) as u64)?;
+                self.hold((size_of::<LoadedTab>() + self.sheet.tab.name.len()) as u64)?;
             }
             "table-column" => {
                 let first = self.columns.last().map_or(0, |before| before.end);
@@ -304,11 +304,11 @@ impl Document {
     }
 
     fn hold(&mut self, bytes: u64) -> Result<(), ReadError> {
-        self.held_bytes = self.held_bytes.saturating_add(bytes);
-        if self.held_bytes > self.held_bytes_max {
+        self.memory_bytes = self.memory_bytes.saturating_add(bytes);
+        if self.memory_bytes > self.memory_bytes_max {
             return Err(too_large(format!(
                 "the workbook's cells need more than {} MiB",
-                self.held_bytes_max >> 20
+                self.memory_bytes_max >> 20
             )));
         }
         Ok(())

@@ -22,7 +22,7 @@ pub struct Tab {
 
 /// A sheet that is held in memory as a whole.
 #[derive(Default)]
-pub(super) struct HeldTab {
+pub(super) struct LoadedTab {
     pub tab: Tab,
     /// The cells that hold something, in order, each with the number of its row.
     pub cells: Vec<(usize, Cell)>,

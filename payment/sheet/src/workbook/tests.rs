@@ -10,7 +10,7 @@ use zip::write::SimpleFileOptions;
 use super::archive::{Limits, measure};
 
 const LIMITS: Limits =
-    Limits { unpacked_bytes_max: 8 << 20, held_bytes_max: 1 << 20, row_bytes: 100, rows_max: u64::MAX };
+    Limits { unpacked_bytes_max: 8 << 20, memory_bytes_max: 1 << 20, row_bytes: 100, rows_max: u64::MAX };
 
 fn measured(xml: &str) -> Result<(), String> {
     measured_within(xml, LIMITS)

@@ -12,19 +12,19 @@ use self::records::{Flaw, Looks};
 use super::archive::PACKED_BYTES_MAX;
 use super::merged::Range;
 use super::meter::too_large;
-use super::tab::{CELL_BYTES, HeldTab, Tab, content};
+use super::tab::{CELL_BYTES, LoadedTab, Tab, content};
 use crate::date::Epoch;
 use crate::error::{Fault, ReadError};
 use crate::row::Cell;
 
-pub(super) fn read(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch), ReadError> {
+pub(super) fn read(bytes: &[u8], memory_bytes_max: u64) -> Result<(Vec<LoadedTab>, Epoch), ReadError> {
     // calamine trusts some lengths in the file. The survey checks those that are known to make it panic.
-    catch_unwind(|| read_tabs(bytes, held_bytes_max)).unwrap_or_else(|_| Err(locked_or_damaged()))
+    catch_unwind(|| read_tabs(bytes, memory_bytes_max)).unwrap_or_else(|_| Err(locked_or_damaged()))
 }
 
-fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch), ReadError> {
+fn read_tabs(bytes: &[u8], memory_bytes_max: u64) -> Result<(Vec<LoadedTab>, Epoch), ReadError> {
     let beyond_limit =
-        || too_large(format!("the workbook's cells need more than {} MiB", held_bytes_max >> 20));
+        || too_large(format!("the workbook's cells need more than {} MiB", memory_bytes_max >> 20));
     if bytes.len() > PACKED_BYTES_MAX {
         return Err(beyond_limit());
     }
@@ -33,17 +33,17 @@ fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch),
         error => locked_or_damaged().caused_by(error.into()),
     };
     let stream = stream(bytes).map_err(|error| refusal(XlsError::Io(error)))?;
-    let looks = records::survey(&stream, held_bytes_max).map_err(|flaw| match flaw {
+    let looks = records::survey(&stream, memory_bytes_max).map_err(|flaw| match flaw {
         Flaw::TooLarge => beyond_limit(),
         Flaw::Damaged => locked_or_damaged(),
     })?;
     drop(stream);
 
     let mut options = XlsOptions::default();
-    options.max_cells = (held_bytes_max / CELL_BYTES) as usize;
+    options.max_cells = (memory_bytes_max / CELL_BYTES) as usize;
     let mut xls = Xls::new_with_options(Cursor::new(bytes), options).map_err(refusal)?;
     let listed: Vec<Tab> = xls.sheets_metadata().iter().map(Tab::of).collect();
-    let mut tabs: Vec<HeldTab> = Vec::new();
+    let mut tabs: Vec<LoadedTab> = Vec::new();
     for (tab, looks) in listed.into_iter().zip(looks) {
         if tabs.iter().any(|earlier| earlier.tab.name == tab.name) {
             return Err(locked_or_damaged());
@@ -51,7 +51,7 @@ fn read_tabs(bytes: &[u8], held_bytes_max: u64) -> Result<(Vec<HeldTab>, Epoch),
         let cells = cells(&mut xls, &tab.name, &looks).map_err(refusal)?;
         let merged =
             xls.merge_cells_by_sheet_name(&tab.name).map_err(refusal)?.iter().map(Range::of).collect();
-        tabs.push(HeldTab { tab, cells, merged, ruled: looks.ruled });
+        tabs.push(LoadedTab { tab, cells, merged, ruled: looks.ruled });
     }
     let epoch = if xls.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 };
     Ok((tabs, epoch))

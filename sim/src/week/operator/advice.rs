@@ -224,7 +224,7 @@ impl Operator {
         if self.import(number).await?.is_some() {
             return Ok(Then::AskAgain);
         }
-        self.book_withheld_orders(number).await?;
+        self.book_unfiled_orders(number).await?;
         self.outside().decide();
         self.book_open_orders(number).await?;
         Ok(tomorrow())

@@ -267,11 +267,11 @@ impl Operator {
     }
 
     /// Books as refused the orders of held users that no file has taken to the bank.
-    pub(super) async fn book_withheld_orders(&self, number: usize) -> Result<()> {
+    pub(super) async fn book_unfiled_orders(&self, number: usize) -> Result<()> {
         let purses = self.purses(number).await?;
         let open = purses.iter().filter(|purse| purse.hold.is_some()).filter_map(Purse::open_order);
-        let withheld = open.filter(|(id, order)| order.by_file && !self.outside().filed.contains(id));
-        let entries = withheld.map(|(id, order)| entry(id, OrderState::Refused, order.amount)).collect();
+        let unfiled = open.filter(|(id, order)| order.by_file && !self.outside().filed.contains(id));
+        let entries = unfiled.map(|(id, order)| entry(id, OrderState::Refused, order.amount)).collect();
         self.book(number, &BankAnswer { entries, is_correction: false }).await.map(drop)
     }
 

@@ -1,7 +1,7 @@
 //! The figures of an entry for the cash book. No node sees a bank, so every sum is the requester's word.
 
 use admin::security::details::{Figure, FigureName as Name, StepDetails, StepKind as Kind};
-use payment::cash::{Fact, Settlement, Way};
+use payment::cash::{Fact, RefundPart, Way};
 
 use super::{Facts, shortened};
 
@@ -18,12 +18,12 @@ impl Facts {
             Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) => Kind::Export.with([]),
             Fact::UnnumberedFile { .. } | Fact::Refund {} | Fact::Lapse { .. } => Kind::Other.with([]),
             Fact::PaidByHand { fen } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
-            Fact::Transferred(settlement) => Kind::BookTransfer.with(self.settlement(settlement)),
-            Fact::TakenBack(settlement) => Kind::TakeDepositBack.with(self.settlement(settlement)),
+            Fact::Transferred(refund_part) => Kind::BookTransfer.with(self.refund_part(refund_part)),
+            Fact::TakenBack(refund_part) => Kind::TakeDepositBack.with(self.refund_part(refund_part)),
         }
     }
 
-    fn settlement(&self, Settlement { sponsor_id, fen, reference }: &Settlement) -> [Figure; 3] {
+    fn refund_part(&self, RefundPart { sponsor_id, fen, reference }: &RefundPart) -> [Figure; 3] {
         let mut batches = self.plan.iter().flat_map(|plan| &plan.manifest.batches);
         let sponsor = match batches.find(|batch| batch.sponsor_id == *sponsor_id) {
             Some(batch) => format!("{} ({})", batch.sponsor, batch.sponsor_label()),

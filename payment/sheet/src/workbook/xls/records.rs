@@ -144,10 +144,10 @@ impl Looks {
     }
 }
 
-/// Returns the looks of each sheet. `TooLarge` if the workbook needs more memory than `held_bytes_max`.
-pub(super) fn survey(stream: &[u8], held_bytes_max: u64) -> Result<Vec<Looks>, Flaw> {
-    let globals = Globals::read(stream, (held_bytes_max / CELL_BYTES) as usize).ok_or(Flaw::TooLarge)?;
-    let mut room = held_bytes_max;
+/// Returns the looks of each sheet. `TooLarge` if the workbook needs more memory than `memory_bytes_max`.
+pub(super) fn survey(stream: &[u8], memory_bytes_max: u64) -> Result<Vec<Looks>, Flaw> {
+    let globals = Globals::read(stream, (memory_bytes_max / CELL_BYTES) as usize).ok_or(Flaw::TooLarge)?;
+    let mut room = memory_bytes_max;
     let sheets = globals.sheet_offsets.iter().map(|offset| stream.get(*offset..).unwrap_or_default());
     sheets.map(|sheet| globals.survey_sheet(sheet, &mut room)).collect()
 }

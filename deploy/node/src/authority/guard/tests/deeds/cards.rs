@@ -333,7 +333,7 @@ fn of_cash() -> Vec<Card> {
         let request = json!({ "build": BUILD, "step": { "book": fact }, "reason": "" });
         Card::new(title, MONEY, request, EventState::Ended).after([Change::PaidByHand(BUILD)])
     };
-    let settlement = |title, kind: &str| {
+    let refund_part = |title, kind: &str| {
         booking(title, json!({ kind: { "sponsor_id": 1, "fen": 70, "reference": "T-1" } })).with([
             sent(F::Sponsor, &format!("/step/book/{kind}/sponsor_id"), 2),
             sent(F::Amount, &format!("/step/book/{kind}/fen"), 71),
@@ -351,8 +351,8 @@ fn of_cash() -> Vec<Card> {
             "/step/book/paid_by_hand/fen",
             71,
         )]),
-        settlement("a transfer", "transferred"),
-        settlement("a deposit that never arrived", "taken_back"),
+        refund_part("a transfer", "transferred"),
+        refund_part("a deposit that never arrived", "taken_back"),
     ]
 }
 
