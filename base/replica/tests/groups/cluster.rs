@@ -425,6 +425,8 @@ impl Cluster {
                         Err(ChangeError::NotLeader { .. } | ChangeError::Unknown(_)) => {}
                         // Who has just died is missed a moment later.
                         Err(ChangeError::Refused(MemberError::Alive { .. })) => {}
+                        // A new leader has not heard from its follower yet.
+                        Err(ChangeError::Refused(MemberError::NoQuorum { .. })) => {}
                         Err(error) => return Err(error),
                     }
                 }
