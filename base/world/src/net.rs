@@ -6,7 +6,7 @@
 //!   calling     fetch > web_client > http_client, dialler;  leader > directory > grpc;  tls_net, tcp > names
 //!   security    tls > certificate
 //!   limits      memory_budget, auth_throttle > connections, fair_share, proxies > source
-//!   bytes       transport > identity, threads > buffers;  frames, pages, oversized
+//!   bytes       memory > transport > identity, threads > buffers;  frames, pages, oversized
 //! ```
 
 mod accept;
@@ -28,6 +28,7 @@ mod http_client;
 mod identity;
 pub mod leader;
 mod listener;
+mod memory;
 mod memory_budget;
 mod names;
 mod oversized;
@@ -57,6 +58,7 @@ pub use grpc::{AddressError, channel, connector};
 pub use http_client::{Answer, HttpClient, HttpError};
 pub use identity::{Fingerprint, PeerIdentity};
 pub use listener::{Call, ConnectionPermit};
+pub use memory::MemoryNet;
 pub use memory_budget::{Caller, MemoryReservation, UNCOUNTED_BYTES};
 pub use names::{Lookup, Resolver};
 pub use oversized::{correct_oversized, is_oversized};
