@@ -6,8 +6,12 @@
 //! ```
 //! Invariant: a reader sees the old content or the new, never a part. When `publish` returns, the bytes
 //! survive a power cut. Only the owner can access files and directories created here, whatever the umask.
+//! The exception is what several users share (`disk/shared.rs`): its group has the rights that it has on the
+//! directory above.
 //!
 //! Not here: RocksDB's files, which it writes itself.
+
+mod shared;
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -72,7 +76,17 @@ pub trait Draft: Send {
     fn publish(self: Box<Self>) -> io::Result<()>;
 }
 
+/// The thing that a path names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryKind {
+    File,
+    Directory,
+}
+
 /// The only access to the file system.
+///
+/// The default bodies of the methods for shared directories suit a disk that one thread uses, such as the
+/// simulator's.
 pub trait Disk: Send + Sync + 'static {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
@@ -114,6 +128,46 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Deletes a directory with all that is in it. After a crash or an error, a part may be left.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
+
+    /// Returns what is at `path`. Unlike [`Disk::exists`], it does not report an error as absence.
+    fn entry_kind(&self, path: &Path) -> io::Result<Option<EntryKind>> {
+        let first_byte = self.load(path).and_then(|file| file.read_exact_at(&mut [0], 0));
+        let Err(error) = first_byte else { return Ok(Some(EntryKind::File)) };
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => Ok(Some(EntryKind::File)),
+            io::ErrorKind::IsADirectory => Ok(Some(EntryKind::Directory)),
+            _ if is_absent(&error) => Ok(self.exists(path).then_some(EntryKind::Directory)),
+            _ => Err(error),
+        }
+    }
+
+    /// Creates a shared directory durably, unless it exists. `NotFound` if its parent is missing.
+    fn create_shared_dir(&self, path: &Path) -> io::Result<()> {
+        if !self.exists(parent_of(path)) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        self.create_dir_all(path)
+    }
+
+    /// Publishes a file that other processes may publish at the same time. The last one wins. An error after
+    /// the file has appeared is of kind `Other`.
+    fn publish_shared(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.publish(path, bytes)
+    }
+
+    /// Publishes a file as [`Disk::publish_shared`] does, but returns false if the path exists. Of several
+    /// callers, exactly one gets true.
+    fn publish_new(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
+        if self.entry_kind(path)?.is_some() {
+            return Ok(false);
+        }
+        self.publish(path, bytes).map(|()| true)
+    }
+
+    /// Deletes a directory if it is empty, in one atomic step. A disk without such a step keeps it.
+    fn remove_empty_dir(&self, _path: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// A writer of many small files, which share their syncs. They are durable after [`FileBatch::flush`].
@@ -148,6 +202,11 @@ impl<'a> FileBatch<'a> {
 /// Returns true if a write failed for lack of space or quota.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Returns true if a call failed because nothing is at its path.
+pub fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
 /// Adds place and fix to the error of a full disk. Other errors stay as they are.
@@ -236,6 +295,31 @@ impl Disk for RealDisk {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         fs::remove_dir_all(path)?;
         sync_dir(parent_of(path))
+    }
+
+    fn entry_kind(&self, path: &Path) -> io::Result<Option<EntryKind>> {
+        match fs::metadata(path) {
+            Ok(metadata) if metadata.is_dir() => Ok(Some(EntryKind::Directory)),
+            Ok(_) => Ok(Some(EntryKind::File)),
+            Err(error) if is_absent(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn create_shared_dir(&self, path: &Path) -> io::Result<()> {
+        shared::create_dir(parent_of(path), path)
+    }
+
+    fn publish_shared(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        shared::Staged::write(parent_of(path), PARTIAL_SUFFIX, bytes)?.replace(path)
+    }
+
+    fn publish_new(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
+        shared::Staged::write(parent_of(path), PARTIAL_SUFFIX, bytes)?.create(path)
+    }
+
+    fn remove_empty_dir(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir(path)
     }
 }
 

@@ -23,6 +23,8 @@ pub mod mutant;
 pub mod mux;
 #[cfg(feature = "net")]
 pub mod net;
+#[cfg(feature = "net")]
+pub mod objects;
 pub mod poll;
 #[cfg(feature = "net")]
 pub mod rhythm;

@@ -7,18 +7,22 @@
 use std::error::Error;
 use std::io;
 use std::ops::Range;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::{Either, select};
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use tokio::sync::mpsc;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
-use super::transport::Net;
+use super::transport::{Connection, Net};
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
@@ -49,6 +53,7 @@ pub struct HttpClient {
     /// Bytes of the content that requests ask for; `None` for all.
     pub range: Option<Range<u64>>,
     sender: Option<SendRequest<Full<Bytes>>>,
+    watchdog: Option<Watchdog>,
 }
 
 /// A clone has a connection of its own.
@@ -63,13 +68,19 @@ impl HttpClient {
     pub fn new(net: Arc<dyn Net>, address: &str) -> HttpClient {
         let name = address.to_owned();
         let address = address.to_owned();
-        HttpClient { net, address, name, bearer: None, range: None, sender: None }
+        HttpClient { net, address, name, bearer: None, range: None, sender: None, watchdog: None }
     }
 
     /// Names the other end in messages.
     #[must_use]
     pub fn named(self, name: String) -> HttpClient {
         HttpClient { name, ..self }
+    }
+
+    /// Gives a request up before its deadline if no byte is sent or received for `patience`.
+    pub(super) fn watched(self, patience: Option<Duration>) -> HttpClient {
+        let watchdog = patience.map(|patience| Watchdog { patience, progress: Arc::default() });
+        HttpClient { watchdog, ..self }
     }
 
     pub fn set_bearer(&mut self, token: Option<String>) {
@@ -98,10 +109,11 @@ impl HttpClient {
         let address = self.name.clone();
         let no_answer = |reason: String| HttpError::NoAnswer { address: address.clone(), reason };
         self.look_up().await?;
-        let connecting = tokio::time::timeout(deadline, self.ready()).await;
+        let connect_within = self.watchdog.as_ref().map_or(deadline, |watchdog| watchdog.patience);
+        let connecting = timeout(connect_within, self.ready()).await;
         let mut sender = connecting.map_err(|_| HttpError::Unreachable {
             address: address.clone(),
-            reason: format!("no connection within {} ms", deadline.as_millis()),
+            reason: format!("no connection within {} ms", connect_within.as_millis()),
         })??;
         let request = request.map_err(|error| no_answer(error.to_string()))?;
         let exchange = async {
@@ -110,14 +122,13 @@ impl HttpClient {
             let answer = Answer { status: head.status, headers: head.headers, body };
             Ok::<Answer, Box<dyn Error + Send + Sync>>(answer)
         };
-        match tokio::time::timeout(deadline, exchange).await {
-            Ok(Ok(answer)) => {
-                self.sender = Some(sender);
-                Ok(answer)
-            }
-            Ok(Err(error)) => Err(no_answer(error.to_string())),
-            Err(_) => Err(no_answer(format!("timed out after {} ms", deadline.as_millis()))),
-        }
+        let expiry = expiry(deadline, self.watchdog.as_ref());
+        let answer = match select(pin!(exchange), pin!(expiry)).await {
+            Either::Left((answer, _)) => answer.map_err(|error| no_answer(error.to_string()))?,
+            Either::Right((reason, _)) => return Err(no_answer(reason)),
+        };
+        self.sender = Some(sender);
+        Ok(answer)
     }
 
     /// Requests a long answer and forwards its pieces as they arrive, until the receiver is gone. The
@@ -181,9 +192,71 @@ impl HttpClient {
             return Ok(sender);
         }
         let address = &self.name;
-        let connected = connect(&*self.net, &self.address).await;
+        let progress = self.watchdog.as_ref().map(|watchdog| Arc::clone(&watchdog.progress));
+        let connected = connect(&*self.net, &self.address, progress).await;
         connected
             .map_err(|error| HttpError::Unreachable { address: address.clone(), reason: error.to_string() })
+    }
+}
+
+/// A limit on silence, for transfers whose duration depends on the line.
+///
+/// Limit: bytes count as sent once the kernel has taken them, so its buffer must drain within the patience.
+struct Watchdog {
+    patience: Duration,
+    /// Notified whenever the connection has sent or received bytes.
+    progress: Arc<Notify>,
+}
+
+/// Waits until a request has taken too long, and returns the reason.
+async fn expiry(deadline: Duration, watchdog: Option<&Watchdog>) -> String {
+    let silence = async {
+        let Some(Watchdog { patience, progress }) = watchdog else { return std::future::pending().await };
+        while timeout(*patience, progress.notified()).await.is_ok() {}
+        format!("no data moved for {} ms", patience.as_millis())
+    };
+    let silent = timeout(deadline, silence).await;
+    silent.unwrap_or_else(|_| format!("timed out after {} ms", deadline.as_millis()))
+}
+
+/// A connection that reports its progress to a [`Watchdog`].
+struct Watched {
+    connection: Connection,
+    progress: Arc<Notify>,
+}
+
+impl Watched {
+    fn report<T>(&self, polled: Poll<T>) -> Poll<T> {
+        if polled.is_ready() {
+            self.progress.notify_one();
+        }
+        polled
+    }
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.connection).poll_read(cx, buf);
+        self.report(polled)
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.connection).poll_write(cx, bytes);
+        self.report(polled)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 }
 
@@ -193,9 +266,14 @@ type Connected = io::Result<SendRequest<Full<Bytes>>>;
 pub(super) fn connect<'a>(
     net: &'a dyn Net,
     address: &'a str,
+    progress: Option<Arc<Notify>>,
 ) -> futures_util::future::BoxFuture<'a, Connected> {
     Box::pin(async move {
-        let connection = net.connect(address).await?;
+        let mut connection = net.connect(address).await?;
+        if let Some(progress) = progress {
+            let peer = connection.peer();
+            connection = Connection::new(Watched { connection, progress }, peer);
+        }
         let (mut sender, driver) = handshake(TokioIo::new(connection)).await.map_err(io::Error::other)?;
         // A broken connection shows up at the request that uses it.
         tokio::spawn(driver);

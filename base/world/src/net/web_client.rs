@@ -18,6 +18,7 @@ use super::dialler::{Authorities, Dialler, FetchError, WebUrl};
 use super::http_client::{Answer, HttpClient, HttpError, connect};
 use super::transport::{Connection, Incoming, Net};
 
+/// Maximum size of an answer's body, unless the client has a limit of its own.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of connections that are kept for later calls.
 const IDLE_MAX: usize = 256;
@@ -38,6 +39,9 @@ pub struct WebClient {
     authority: String,
     /// Time for connecting, and again for the answer.
     deadline: Duration,
+    /// Maximum time for connecting, and without progress afterwards.
+    patience: Option<Duration>,
+    answer_bytes_max: usize,
     idle: Mutex<Vec<HttpClient>>,
 }
 
@@ -57,16 +61,38 @@ impl WebClient {
     /// Creates a client that adds no TLS, for a network that needs none, such as the simulator's.
     pub fn over(net: Arc<dyn Net>, address: &str, deadline: Duration) -> WebClient {
         let address = address.to_owned();
-        WebClient { net, authority: address.clone(), address, deadline, idle: Mutex::default() }
+        WebClient {
+            net,
+            authority: address.clone(),
+            address,
+            deadline,
+            patience: None,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            idle: Mutex::default(),
+        }
+    }
+
+    /// Sets the maximum size of an answer's body.
+    #[must_use]
+    pub fn with_answer_limit(self, answer_bytes_max: usize) -> WebClient {
+        WebClient { answer_bytes_max, ..self }
+    }
+
+    /// Gives a call up once the server has been silent for `patience`. The deadline can then be long enough for
+    /// a large body on a slow line.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> WebClient {
+        WebClient { patience: Some(patience), ..self }
     }
 
     /// Sends one request and waits for the whole answer. An answer with any status is not an error.
     pub fn call(&self, request: WebRequest) -> BoxFuture<'_, Result<Answer, HttpError>> {
         Box::pin(async move {
             let idle = self.idle.lock().pop();
-            let mut client = idle.unwrap_or_else(|| HttpClient::new(Arc::clone(&self.net), &self.address));
+            let new = || HttpClient::new(Arc::clone(&self.net), &self.address).watched(self.patience);
+            let mut client = idle.unwrap_or_else(new);
             let request = self.build(request);
-            let answer = client.exchange(request, ANSWER_BYTES_MAX, self.deadline).await?;
+            let answer = client.exchange(request, self.answer_bytes_max, self.deadline).await?;
             let mut idle = self.idle.lock();
             if idle.len() < IDLE_MAX {
                 idle.push(client);
@@ -82,7 +108,7 @@ impl WebClient {
         request: WebRequest,
     ) -> Result<Response<hyper::body::Incoming>, FetchError> {
         let request = self.build(request).map_err(|error| FetchError::Broken(error.into()))?;
-        let connected = connect(&*self.net, &self.address).await;
+        let connected = connect(&*self.net, &self.address, None).await;
         // `OneServer` has wrapped the dialler's error.
         let mut sender = connected.map_err(|error| error.downcast().unwrap_or_else(FetchError::Connect))?;
         sender.send_request(request).await.map_err(|error| FetchError::Broken(error.into()))
