@@ -40,6 +40,8 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
 [ "$tier" != none ] || exit 0
 [ "$tier" != long ] ||
   deploy/setup/system.sh "libreoffice-calc  the text that workbooks show  compgen -G /usr/lib/libreoffice/program/scalc"
+# The test of backups in a bucket would fetch MinIO itself, but in silence. Without MinIO, only that test fails.
+[ "$tier" != long ] || [ "${#names[@]}" -gt 0 ] || deploy/setup/minio.sh >/dev/null || true
 # The test of upgrades would build its old program itself, but in silence.
 [ "$tier" != long ] || [ "${#names[@]}" -gt 0 ] || deploy/setup/release.sh >/dev/null
 
