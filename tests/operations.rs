@@ -7,6 +7,7 @@ mod drill_advice;
 mod dry_runs;
 mod install;
 mod metrics;
+mod notices;
 mod office;
 mod package;
 mod protocols;

@@ -154,6 +154,73 @@ groups:
           summary: '{{ printf "%.0f" $value }} fen of build {{ $labels.build }} are unpaid near or after its deadline'
           runbook: docs/operating/on-call.md#the-deadline-is-near
 
+      # Control nodes judge these themselves, and `hongbao status` shows each with its fix.
+      - alert: FollowerIsSilent
+        expr: max(hongbao_notices{code="follower_silent"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: A follower was approved and none runs; start the treasury, or repeat `hongbao event launch … --follow`
+          runbook: docs/operating/notices.md#winners-are-not-paid
+
+      - alert: ReleaseIsOverdue
+        expr: max(hongbao_notices{code="release_overdue"}) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: Opened money waits too long for its release; `hongbao status` names the event and the fix
+          runbook: docs/operating/notices.md#winners-are-not-paid
+
+      - alert: NoBackEnd
+        # Delete this rule if finance pays by hand.
+        expr: max(hongbao_notices{code="no_back_end"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The cluster pays nobody; add [payout] to cluster.toml
+          runbook: docs/operating/notices.md#winners-are-not-paid
+
+      - alert: TreasuryIsDown
+        expr: max(hongbao_notices{code="treasury_down"}) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: No treasury runs; start `hongbao treasury serve` on finance's machine
+          runbook: docs/operating/notices.md#the-treasury
+
+      - alert: TreasuryHasProblems
+        expr: max(hongbao_notices{code="treasury_problem"}) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: The treasury reports problems; `hongbao status` shows them
+          runbook: docs/operating/notices.md#the-treasury
+
+      - alert: BackupIsBehind
+        expr: max by (code) (hongbao_notices{code=~"backup_missing|backup_old|settings_not_saved"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The backup is behind ({{ $labels.code }}); `hongbao status` names the fix'
+          runbook: docs/operating/notices.md#backups
+
+      - alert: CredentialsExpire
+        expr: >
+          max by (code) (hongbao_notices{code=~"token_expiring|treasurers_locked_out|treasury_certificate_expiring"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Finance is losing its access ({{ $labels.code }}); `hongbao status` names the fix'
+          runbook: docs/operating/notices.md#tokens-and-certificates
+
+      - alert: NoticesAreUnknown
+        expr: max(hongbao_serving) == 1 unless count(hongbao_notices)
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: No control node can check releases and backups; `hongbao doctor` says why
+          runbook: docs/operating/notices.md#if-nothing-can-be-checked
+
       - alert: Panics
         expr: increase(hongbao_panics_total[10m]) > 0
         labels: { severity: ticket }

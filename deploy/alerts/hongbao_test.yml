@@ -224,3 +224,53 @@ tests:
       - expr: count_over_time(ALERTS{alertstate="firing"}[40m])
         eval_time: 40m
         exp_samples: []
+
+  - name: every notice fires its alert once, although two control nodes report it
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_notices{code="follower_silent",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="release_overdue",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="no_back_end",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="treasury_down",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="treasury_problem",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="backup_missing",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="settings_not_saved",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="token_expiring",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="treasurers_locked_out",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="treasury_certificate_expiring",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="follower_silent",instance="b1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="backup_old",instance="b1"}', values: '1x40' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FollowerIsSilent"}', value: 1 }
+          - { labels: '{alertname="ReleaseIsOverdue"}', value: 1 }
+          - { labels: '{alertname="NoBackEnd"}', value: 1 }
+          - { labels: '{alertname="TreasuryIsDown"}', value: 1 }
+          - { labels: '{alertname="TreasuryHasProblems"}', value: 1 }
+          - { labels: '{alertname="BackupIsBehind"}', value: 3 }
+          - { labels: '{alertname="CredentialsExpire"}', value: 3 }
+
+  - name: a treasury that restarts, and a backup that comes a little late, fire no alert
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_serving{instance="a1"}', values: '1x80' }
+      - { series: 'hongbao_notices{code="treasury_down",instance="a1"}', values: '0x19 1x3 0x56' }
+      - { series: 'hongbao_notices{code="follower_silent",instance="a1"}', values: '0x22 1 0x56' }
+      - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '0x19 1x11 0x48' }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[20m])
+        eval_time: 20m
+        exp_samples: []
+
+  - name: nodes serve, and none reports notices
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_serving{instance="a1"}', values: '1x80' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="NoticesAreUnknown"}', value: 1 }

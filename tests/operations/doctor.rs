@@ -31,6 +31,13 @@ fn check(found: &[String], beginnings: &[&str]) {
     }
 }
 
+/// Gives a cluster a backup, and returns its file.
+fn save_snapshot(cluster: &DevCluster) -> String {
+    let snapshot = format!("{}/money.snapshot", cluster.dir());
+    cluster.run(&format!("money snapshot save {snapshot}")).expect(0);
+    snapshot
+}
+
 /// Checks that people see the event's name, whether the cluster or the directory has to tell it.
 fn check_names(cluster: &DevCluster, build: &Path) {
     let title = r#"gala "A trial""#;
@@ -45,6 +52,7 @@ fn check_names(cluster: &DevCluster, build: &Path) {
 #[test]
 fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let cluster = DevCluster::up();
+    save_snapshot(&cluster);
     let mut found = complaints(&cluster, "", 0);
     found.retain(|line| !line.starts_with("warn wrapping"));
     assert_eq!(found, ["warn files: no event is active: add --build to check a build's files"]);
@@ -157,9 +165,8 @@ fn push(cluster: &DevCluster, build: &Path) {
 
 /// Stops a cluster, and starts another from its snapshot.
 fn restore(old: &DevCluster) -> DevCluster {
-    let snapshot = format!("{}/money.snapshot", old.dir());
+    let snapshot = save_snapshot(old);
     let described = format!("{}/cluster.toml", old.dir());
-    old.run(&format!("money snapshot save {snapshot}")).expect(0);
     old.run("dev down").expect(0);
     let dir = tempfile::tempdir().expect("tempdir");
     hongbao(&["money", "snapshot", "restore", &snapshot, "--dir", path(dir.path()), "--cluster", &described])
@@ -173,6 +180,7 @@ fn the_doctor_is_green_in_every_healthy_state_of_an_events_life() {
     let mut first = DevCluster::up();
     let original = build(Path::new(first.dir()), "gala", ORDER, 1, &["early", "late"], &[]);
     push(&first, &original);
+    save_snapshot(&first);
     await_green(&first, "before the event", &format!(" --build {}", path(&original)));
     first.begin(&original, 600);
     first.win_and_open("a1", "b1", &first.user(1));

@@ -3,12 +3,13 @@
 //!
 //! This file asks the cluster. The files in `doctor/` judge its answers, and are pure.
 //!
-//! Invariant: it changes nothing, and a check fails if the cluster does not answer it.
+//! Invariant: it changes nothing, and a check fails if the cluster does not answer it. Notices only warn.
 
 mod checks;
 mod lists;
 mod machines;
 mod nodes;
+mod notices;
 mod people;
 mod placement;
 pub mod warnings;
@@ -29,8 +30,9 @@ pub use self::checks::{Checks, Line, Verdict};
 use self::checks::{answered, of_nodes, warning};
 use self::machines::check_machines;
 use self::nodes::{check_programs, check_reports, check_zones, idle};
+use self::notices::{check_notices, token_warnings};
 use self::people::treasurers;
-use self::warnings::{Answer, WARN_DAYS, majority_warning, payout_warnings};
+use self::warnings::{Answer, majority_warning, payout_warnings};
 use crate::api::program::Program;
 use crate::api::{Duty, KeysReport, NodeReport, ResourcesReport, ZoneHealth, ZonesReport};
 use crate::clients;
@@ -46,6 +48,7 @@ use crate::money::payout;
 use crate::money::release::coverage;
 use crate::security::{journal, keys};
 use crate::text::{event_title, local_time, shell_word, title_of};
+use crate::watch;
 
 /// Time that a node may take to measure its disk.
 const MEASURED_WITHIN: Duration = Duration::from_secs(5);
@@ -114,7 +117,8 @@ async fn run_checks(connected: &Connected, caller: &Caller, roster: Option<Roste
     // The other checks need a quorum. Without one, each would wait for its timeout.
     if reports.iter().any(|(_, report)| report.groups.iter().any(|group| group.leader.is_some())) {
         check_event(&mut checks, connected, roster).await;
-        check_records(&mut checks, connected, *now).await;
+        check_records(&mut checks, connected).await;
+        check_watch(&mut checks, connected, *now).await;
         if cluster.has_several_storage_nodes() {
             let found = moves::placement(connected).await.map(|now| placement::differences(file, &now));
             let found = found.map(|found| found.into_iter().map(warning).collect());
@@ -196,7 +200,7 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
     checks.add_asked("keys", "no key is revoked", revoked);
 }
 
-async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) {
+async fn check_records(checks: &mut Checks, connected: &Connected) {
     let dead = async {
         let queue = clients::queue(&connected.cluster, &connected.net, connected.near().await)?;
         let dead = queue.stats().await?.dead;
@@ -219,13 +223,27 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
         let found = report.map(|report| payout_warnings(&report).into_iter().map(warning).collect());
         checks.add_asked("payouts", "no payouts are paused or overdue", found);
     }
+}
+
+/// Shows the cluster's notices, and checks that it has enough treasurers.
+async fn check_watch(checks: &mut Checks, connected: &Connected, now: UnixMs) {
+    let mut expiring = Vec::new();
+    match watch::ask(connected).await {
+        Ok(Some(report)) => {
+            check_notices(checks, &report);
+            expiring = token_warnings(&report);
+        }
+        Ok(None) => {}
+        Err(error) => {
+            checks.add("notices", "", [warning(format!("cannot check releases and backups: {error}"))])
+        }
+    }
     if connected.cluster.treasurers > 1 {
-        let people = connected.get("/v1/people").await.map(|people| Vec::from_iter(treasurers(&people, now)));
-        checks.add_asked(
-            "treasurers",
-            &format!("two treasurers have tokens for at least {WARN_DAYS} days"),
-            people,
-        );
+        let people = connected.get("/v1/people").await;
+        let found = people.map(|people| treasurers(&people, now).into_iter().chain(expiring).collect());
+        checks.add_asked("treasurers", "two treasurers have valid tokens", found);
+    } else if !expiring.is_empty() {
+        checks.add("treasurers", "", expiring);
     }
 }
 

@@ -1,4 +1,5 @@
-//! What a node reports about itself: readiness, metrics, its machine and its version.
+//! What a node reports about itself: readiness, metrics, its machine and its version. Control nodes also report
+//! the cluster's notices.
 
 mod activity;
 pub(crate) mod machine;
@@ -7,3 +8,4 @@ pub(crate) mod payouts;
 pub mod program;
 pub(crate) mod readiness;
 pub(crate) mod survey;
+pub(crate) mod watch;

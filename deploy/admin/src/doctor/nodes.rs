@@ -17,7 +17,7 @@ use crate::cluster::health::Judgements;
 use crate::config::{Cluster, Node};
 use crate::error::Result;
 
-pub(super) const SOON: Duration = Duration::from_secs(WARN_DAYS * 86_400);
+const SOON: Duration = Duration::from_secs(WARN_DAYS * 86_400);
 
 pub(super) fn idle(answer: &Result<NodeReport>) -> Option<Finding> {
     Some((Verdict::Fail, problem_sentence(answer)?))

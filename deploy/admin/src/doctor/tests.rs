@@ -10,6 +10,7 @@ use super::*;
 use crate::api::{Judgement, MachineReport};
 use crate::error::{ErrorKind, OpError};
 use crate::security::people::Person;
+use crate::watch::{Code, Notice, WatchReport};
 
 fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)> {
     let cluster = Digest::of(b"ours");
@@ -89,7 +90,7 @@ fn what_was_not_measured_is_not_sound() {
 }
 
 #[test]
-fn two_treasurers_need_tokens_that_outlast_a_month() {
+fn two_treasurers_need_valid_tokens() {
     let check = |people: &[(PersonRole, u64)]| {
         let person = |&(role, days): &(PersonRole, u64)| {
             let expires_ms = UnixMs(days * 86_400_000);
@@ -99,9 +100,23 @@ fn two_treasurers_need_tokens_that_outlast_a_month() {
     };
     let treasurer = PersonRole::Treasurer;
     let operator = PersonRole::Operator;
-    assert_eq!(check(&[(treasurer, 90), (treasurer, 31), (treasurer, 0)]), None);
-    assert_eq!(check(&[(treasurer, 90), (treasurer, 29)]), Some(Verdict::Warn));
+    assert_eq!(check(&[(treasurer, 90), (treasurer, 1), (treasurer, 0)]), None);
     assert_eq!(check(&[(treasurer, 90), (treasurer, 0), (operator, 91)]), Some(Verdict::Fail));
+}
+
+#[test]
+fn each_notice_is_one_warning_unless_another_check_has_its_fact() {
+    for code in Code::ALL.into_iter().chain([Code::Other]) {
+        let notice = Notice { code, build: None, en: String::new(), zh: String::new(), command: None };
+        let report = WatchReport { is_treasury_running: false, notices: vec![notice] };
+        let mut checks = Checks::default();
+        check_notices(&mut checks, &report);
+        checks.add("treasurers", "", token_warnings(&report));
+        let warnings = checks.lines.iter().filter(|line| line.verdict == Verdict::Warn).count();
+        let has_own_check = matches!(code, Code::TreasurersLockedOut | Code::NodeCertificateExpiring);
+        assert_eq!(warnings, usize::from(!has_own_check), "{code:?}");
+        checks.verdict().expect("no notice fails a check");
+    }
 }
 
 #[test]

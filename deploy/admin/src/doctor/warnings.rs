@@ -15,12 +15,11 @@ use crate::config::Cluster;
 use crate::error::Result;
 use crate::money::payout::{BuildPayouts, PayoutsReport, unpaid};
 use crate::text::span;
+pub use crate::watch::WARN_DAYS;
 
 /// A node's report, or the reason why it gave none.
 pub type Answer = Result<NodeReport>;
 
-/// Number of days before the expiry of a certificate or token at which warnings begin.
-pub const WARN_DAYS: u64 = 30;
 /// Description of a node whose report names no program.
 pub const FIRST_RELEASE: &str = "0.1.0 (it reports neither commit nor formats)";
 

@@ -10,6 +10,7 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use admin::event::distribute::BuildDir;
 use admin::text::local_time;
+use admin::watch::{self, Notice, WatchReport};
 use clap::Subcommand;
 use shell::options::Target;
 use shell::output::{Format, print, table};
@@ -66,12 +67,21 @@ pub(super) async fn run(command: EventsCommand, format: Format) -> Result<()> {
             };
             let details: EventDetails = connected.get(&format!("/v1/events/{build}")).await?;
             let next = NextStep::of(&connected, &target, &details, named.as_deref()).await;
+            let notices = notices_about(&connected, build).await;
             let mut shown = serde_json::json!(details);
             shown["next_command"] = serde_json::json!(next.command);
             shown["next"] = serde_json::json!(next.advised);
-            print(format, &shown, |_| describe(&details, &next))
+            shown["notices"] = serde_json::json!(notices);
+            print(format, &shown, |_| describe(&details, notices.as_deref(), &next))
         }
     }
+}
+
+/// Returns the notices about an event or the whole cluster; `None` if the cluster cannot tell.
+async fn notices_about(connected: &Connected, build: BuildId) -> Option<Vec<Notice>> {
+    let mut notices = watch::report(connected).await.ok()?.notices;
+    notices.retain(|notice| notice.build.is_none_or(|own| own == build));
+    Some(notices)
 }
 
 /// Reads the value of a `--build` that is a build directory or a build id.
@@ -142,7 +152,7 @@ fn list_table(list: &EventList) -> String {
     format!("{}\nAmounts are in yuan.", table(&heads, rows))
 }
 
-fn describe(details: &EventDetails, next: &NextStep) -> String {
+fn describe(details: &EventDetails, notices: Option<&[Notice]>, next: &NextStep) -> String {
     let event = &details.summary;
     let time = |at| local_time(at, &event.timezone);
     let scheme = event.scheme.as_deref().unwrap_or(UNKNOWN);
@@ -165,6 +175,10 @@ fn describe(details: &EventDetails, next: &NextStep) -> String {
     if !details.amendments.is_empty() {
         let rows = details.amendments.iter().map(|amendment| amendment_cells(amendment, &event.timezone));
         parts.push(table(&["amendment", "in force since", "packets", "yuan", "deposits", "sponsors"], rows));
+    }
+    match notices {
+        Some(notices) => parts.extend(notices.iter().map(|notice| format!("warning: {}", notice.line()))),
+        None => parts.push(format!("warning: {}", WatchReport::UNREAD)),
     }
     parts.push(printable(&next.sentence));
     parts.extend(next.command.iter().map(|command| format!("Next: {command}")));

@@ -17,6 +17,7 @@ use admin::doctor::{judge_zones, restore_warnings, rule_warnings};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout;
 use admin::text::{event_title, local_time};
+use admin::watch::WatchReport;
 use clap::Args;
 use monitor::live::model::{self, Now, Observed, Picture, Problem, Records, Setting};
 use monitor::screen::{advice, lead_words};
@@ -61,7 +62,11 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
     let cluster = &connected.cluster.name;
     let nodes = nodes.collect::<Vec<_>>();
     let zones = judge_zones(&connected, &answers).await;
-    let status = json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes, "zones": zones });
+    let has_quorum = zones.values().any(|zone| zone.can(Duty::Vote));
+    let watched = if has_quorum { admin::watch::report(&connected).await.ok() } else { None };
+    let mut status =
+        json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes, "zones": zones });
+    status["notices"] = json!(watched.as_ref().map(|report| &report.notices));
     let mut notes = String::new();
     if format == Format::Table && idle.len() < answers.len() {
         // Nodes count as serving during a pause, although nobody wins, so the pause needs a warning.
@@ -74,10 +79,10 @@ pub async fn run(Status { target, watch }: Status, format: Format) -> Result<()>
                 rule_warnings(&connected, &event, now).await.iter().map(|what| format!("\nwarning: {what}")),
             );
         }
-        notes += &payout_lines(&connected).await;
+        notes += &payout_lines(&connected, watched.as_ref()).await;
     }
-    let has_quorum = zones.values().any(|zone| zone.can(Duty::Vote));
     if format == Format::Table && has_quorum {
+        notes += &notice_lines(watched.as_ref());
         // Nodes that were restored from before an amendment serve only after catching up.
         if let Ok(Ok(behind)) = tokio::time::timeout(EVENT_WITHIN, restore_warnings(&connected)).await {
             notes.extend(behind.iter().map(|what| format!("\nwarning: {what}")));
@@ -131,9 +136,17 @@ async fn zone_problems(connected: &Connected, answers: &[(NodeId, Answer)], opti
     problems
 }
 
-/// Returns a line for each warning about payouts, and for each event with unreleased money. Returns none if the
-/// cluster has no payouts, or is slow to say.
-async fn payout_lines(connected: &Connected) -> String {
+/// Returns a line for each notice, or one that says that they could not be read.
+fn notice_lines(watched: Option<&WatchReport>) -> String {
+    let Some(report) = watched else {
+        return format!("\nwarning: {}", WatchReport::UNREAD);
+    };
+    report.beyond_nodes().iter().map(|notice| format!("\nwarning: {}", notice.line())).collect()
+}
+
+/// Returns a line for each warning about payouts, and for each event with unreleased money and no notice. Returns
+/// none if the cluster has no payouts, or is slow to say.
+async fn payout_lines(connected: &Connected, watched: Option<&WatchReport>) -> String {
     if connected.cluster.payout.is_none() {
         return String::new();
     }
@@ -142,6 +155,10 @@ async fn payout_lines(connected: &Connected) -> String {
     let mut lines: Vec<String> =
         payout_warnings(&report).iter().map(|what| format!("warning: {what}")).collect();
     for payouts in report.builds.iter().filter(|payouts| !payouts.is_over(report.now_ms)) {
+        let build = Some(payouts.mandate.terms().build);
+        if watched.is_some_and(|watched| watched.notices.iter().any(|notice| notice.build == build)) {
+            continue;
+        }
         let unreleased = tokio::time::timeout(EVENT_WITHIN, payout::unreleased(connected, payouts)).await;
         let Ok(Ok(fen)) = unreleased else { break };
         lines.extend(payout::unreleased_note(&report.title(payouts), fen));

@@ -24,6 +24,7 @@ use admin::error::Result;
 use admin::event::names::Names;
 use admin::money::payout::PayoutsReport;
 use admin::security::journal::{Act, Outcome};
+use admin::watch::WatchReport;
 use node::event::activate::first_rules;
 use queue::api::Stats;
 use serde::Serialize;
@@ -100,6 +101,7 @@ pub struct Observed {
     pub queue: Reading<Stats>,
     pub journal: Reading<Vec<Act>>,
     pub payouts: Reading<PayoutsReport>,
+    pub watch: Reading<WatchReport>,
     tally: Option<SlotCounts>,
     history: VecDeque<Sample>,
 }
@@ -187,6 +189,7 @@ impl Observed {
             queue: Reading::default(),
             journal: Reading::default(),
             payouts: Reading::default(),
+            watch: Reading::default(),
             names: Names::default(),
             tally: None,
             history: VecDeque::new(),

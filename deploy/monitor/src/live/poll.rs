@@ -8,6 +8,7 @@
 //!   queue                its leaders     2 s for each 8 partitions
 //!   journal              a control node  3 s
 //!   balances, payouts    a control node  5 s, 10 s
+//!   notices              a control node  5 s
 //!   roster, names        a control node  build
 //!   claims               a control node  start, loss or return of a process, and end of a slot
 //! ```
@@ -25,6 +26,7 @@ use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::Result;
 use admin::event::names::{Missing, Names};
 use admin::http::admin_call;
+use admin::watch::WATCH_PATH;
 use bytes::Bytes;
 use http::Method;
 use kvsvr::api::Kv;
@@ -50,6 +52,7 @@ const PARTITIONS_PER_PERIOD: u32 = 8;
 const JOURNAL_EVERY: Duration = Duration::from_secs(3);
 const BALANCES_EVERY: Duration = Duration::from_secs(5);
 const PAYOUTS_EVERY: Duration = Duration::from_secs(10);
+const NOTICES_EVERY: Duration = Duration::from_secs(5);
 
 /// The pause after counting claims is this multiple of the time that it took, within these limits.
 const CLAIMS_PAUSE_FACTOR: u32 = 200;
@@ -88,6 +91,7 @@ fn start(shared: &Arc<Shared>) -> JoinSet<()> {
     tasks.spawn(poll_build(Arc::clone(shared)));
     tasks.spawn(poll_names(Arc::clone(shared)));
     tasks.spawn(poll_claims(Arc::clone(shared)));
+    tasks.spawn(poll_notices(Arc::clone(shared)));
     if shared.connected.cluster.payout.is_some() {
         tasks.spawn(poll_payouts(Arc::clone(shared)));
     }
@@ -171,6 +175,16 @@ async fn poll_payouts(shared: Arc<Shared>) {
         ticks.tick().await;
         let answer = route.get("/v1/payouts".to_owned()).await;
         shared.observed.lock().payouts.record(answer, shared.now().uptime, PAYOUTS_EVERY);
+    }
+}
+
+async fn poll_notices(shared: Arc<Shared>) {
+    let mut route = Route::among_control_nodes(&shared);
+    let mut ticks = ticks(NOTICES_EVERY);
+    loop {
+        ticks.tick().await;
+        let answer = route.get(WATCH_PATH.to_owned()).await;
+        shared.observed.lock().watch.record(answer, shared.now().uptime, NOTICES_EVERY);
     }
 }
 

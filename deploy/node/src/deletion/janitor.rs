@@ -19,6 +19,7 @@ use admin::config::Node;
 use admin::error::{Context, ErrorKind, Result};
 use admin::money::deletion::Clearance;
 use admin::money::release::delay;
+use admin::watch::follower_key;
 use bytes::Bytes;
 use kvsvr::api::Kv;
 use kvsvr::server::KvServer;
@@ -130,7 +131,7 @@ impl Janitor {
         for prefix in [
             claim_pages_of(&stores.files, build),
             record_prefixes(build),
-            vec![delay::key(build), start::key(build)],
+            vec![delay::key(build), start::key(build), follower_key(build)],
         ]
         .concat()
         {

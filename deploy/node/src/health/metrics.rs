@@ -3,7 +3,7 @@
 //!
 //! Invariants: a value is read from the state, or counted once where it happens. No label names a user, a
 //! packet or a key. A figure that all nodes know is reported by only one, so that sums are right.
-//! Payouts are the exception (`payouts/metrics.rs`).
+//! Payouts and notices are the exceptions (`payouts.rs`, `watch.rs`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,6 +22,7 @@ use world::metrics::{Page, label};
 use crate::context::AdminContext;
 use crate::health::payouts::{read_builds, write_builds, write_payer};
 use crate::health::survey::{ask_nodes, judge_zones};
+use crate::health::watch::{scrape, write_notices};
 
 /// Time that a partition without a quorum may hold up the answer.
 const QUEUE_WITHIN: Duration = Duration::from_secs(1);
@@ -47,13 +48,14 @@ impl AdminContext {
         write_packets(&mut page, &access);
         self.write_logins(&mut page, &access);
         self.write_opens(&mut page, &access);
-        let (queue, builds, zones) =
-            tokio::join!(self.led_partitions(), read_builds(self), self.judged_zones(&report));
+        let (queue, builds, zones, watched) =
+            tokio::join!(self.led_partitions(), read_builds(self), self.judged_zones(&report), scrape(self));
         write_zones(&mut page, &zones);
         write_queue(&mut page, queue);
         self.write_batches(&mut page);
         write_builds(&mut page, &builds, self.clock.now());
         write_payer(&mut page, report.payer.as_ref());
+        write_notices(&mut page, watched.as_ref());
         self.write_node(&mut page, &report);
         page.into_text()
     }

@@ -9,11 +9,14 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::release::{self, ApprovedLimits, Ending, FollowOptions, Followed, Progress, Treasury};
 use admin::text::{event_title, local_time, rfc3339, span};
+use admin::watch;
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
 use shell::output::{Format, print};
 use shell::progress::Meter;
+use ticket::id::BuildId;
 use ticket::money::yuan;
+use tokio::sync::Notify;
 use world::text::{grouped, printable};
 
 use super::payouts::{packets, sums_text, terms_json, terms_text};
@@ -60,12 +63,7 @@ pub(super) async fn run(
         }
         meter.show(|| progress_line(progress));
     };
-    let followed = tokio::select! {
-        followed = treasury.follow(connected, options, &mut tell) => followed,
-        Ok(()) = tokio::signal::ctrl_c() => {
-            Err(OpError::new(ErrorKind::Other, "interrupted; repeat the command to go on under the same approval"))
-        }
-    };
+    let followed = follow_and_beat(treasury, connected, build.manifest.build, options, &mut tell).await;
     let Some(progress) = followed.as_ref().map(|followed| followed.progress).ok().or(last) else {
         return followed.map(drop);
     };
@@ -85,6 +83,39 @@ pub(super) async fn run(
         let message = printable(&error.message);
         error.with_message(message)
     })
+}
+
+/// Follows until the end or Ctrl-C, and lets the cluster know that a follower runs.
+async fn follow_and_beat(
+    treasury: &Treasury,
+    connected: &Connected,
+    build: BuildId,
+    options: &FollowOptions,
+    tell: &mut (dyn FnMut(&Progress) + Send),
+) -> Result<Followed> {
+    let begun = Notify::new();
+    let mut tell_both = |progress: &Progress| {
+        begun.notify_one();
+        tell(progress);
+    };
+    // A follower that still lacks its approval must not be missed later.
+    let beating = async {
+        begun.notified().await;
+        watch::keep_beating(connected, build).await
+    };
+    let followed = tokio::select! {
+        followed = treasury.follow(connected, options, &mut tell_both) => followed?,
+        never = beating => match never {},
+        Ok(()) = tokio::signal::ctrl_c() => {
+            let message = "interrupted; repeat the command to go on under the same approval";
+            return Err(OpError::new(ErrorKind::Other, message));
+        }
+    };
+    let is_over = followed.verdict().is_ok();
+    if let Err(error) = watch::follower_beat(connected, build, is_over).await {
+        eprintln!("hongbao: warning: cannot tell the cluster that the follower has ended: {error}");
+    }
+    Ok(followed)
 }
 
 fn describe(limits: &ApprovedLimits, zone: &str) -> String {

@@ -11,6 +11,7 @@ use admin::cluster::health::{self, Advice, Judgements};
 use admin::doctor::warnings::{WARN_DAYS, clock_warning};
 use admin::error::WaitReason;
 use admin::money::payout::unpaid;
+use admin::watch::Fix;
 use serde::Serialize;
 use ticket::control::EventState;
 use ticket::rules::Degrade;
@@ -86,7 +87,8 @@ pub(super) fn find(observed: &Observed, reports: &Reports, picture: &Picture, at
     findings.check_event(observed, at);
     findings.check_payouts(observed, at);
     findings.check_machines();
-    findings.check_readings();
+    findings.check_readings(observed, at);
+    findings.show_notices(observed, at);
     for problem in &mut findings.problems {
         problem.detail = problem.detail.as_deref().map(shell::hint::complete);
     }
@@ -345,10 +347,24 @@ impl Findings<'_> {
         }
     }
 
+    /// Adds the cluster's notices as a control node has judged them.
+    fn show_notices(&mut self, observed: &Observed, at: Duration) {
+        let Some(report) = observed.watch.fresh(at) else { return };
+        for notice in report.beyond_nodes() {
+            let severity = if notice.code.is_urgent() { Critical } else { Warning };
+            let fix = notice.fix();
+            let text = [notice.en.as_str(), notice.zh.as_str()];
+            let problem = self.add(severity, notice.code.name(), text, fix.map_or("doctor", Fix::words));
+            problem.role = fix.map(Fix::role);
+        }
+    }
+
     /// Says if figures are missing for no other known reason, because they may hide problems.
-    fn check_readings(&mut self) {
+    fn check_readings(&mut self, observed: &Observed, at: Duration) {
         let Picture { event, queue, money, commands, .. } = self.picture;
-        let readings = [event.freshness, queue.freshness, money.freshness, commands.freshness];
+        let notices = observed.watch.figure(at, |_| Some(()));
+        let readings =
+            [event.freshness, queue.freshness, money.freshness, commands.freshness, notices.freshness];
         let is_explained = self.problems.iter().any(|problem| problem.severity == Critical);
         if readings.contains(&Freshness::Denied) {
             let en = "The nodes refuse your credentials for some figures. Check HONGBAO_TOKEN_FILE.";

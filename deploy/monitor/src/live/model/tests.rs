@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use admin::api::activity::BatchBalances;
 use admin::config::{SYSTEM_GROUP, all_roles};
 use admin::error::{ErrorKind, OpError};
+use admin::watch::{Code, Notice};
 use serde_json::{Value, from_value, json};
 use ticket::control::{self, FORMAT};
 use ticket::id::{BatchId, SlotNo};
@@ -299,6 +300,24 @@ fn a_figure_that_is_not_renewed_is_kept_as_stale_and_no_longer_judged() {
     assert_eq!((queue.freshness, queue.age_ms), (Freshness::Stale, Some(4_000)));
     assert_eq!(queue.value.map(|queue| queue.dead), Some(1));
     assert_eq!(scene.kinds(), ["stale"]);
+}
+
+#[test]
+fn a_notice_is_a_problem_whose_command_is_one_of_the_consoles_own() {
+    let notice = |code: Code, command: &str| Notice {
+        code,
+        build: None,
+        en: String::new(),
+        zh: String::new(),
+        command: Some(command.to_owned()),
+    };
+    let notices =
+        vec![notice(Code::BackupOld, "reboot"), notice(Code::TreasuryDown, "hongbao treasury serve")];
+    let mut scene = Scene::running();
+    let at = scene.now().uptime;
+    scene.observed.watch.record(Ok(WatchReport { is_treasury_running: false, notices }), at, SECOND);
+    assert_eq!(scene.kinds(), ["treasury_down", "backup_old"]);
+    assert_eq!(scene.commands(), ["hongbao treasury serve --dir gala", "hongbao doctor --dir gala"]);
 }
 
 #[test]

@@ -1,0 +1,36 @@
+//! Sorts the cluster's notices into checks. Pure.
+//!
+//! Invariant: a notice is a warning, and never fails a check.
+//!
+//! Not here: what counts as a notice (`crate::watch`).
+
+use super::checks::{Checks, Finding, warning};
+use crate::watch::{Code, WatchReport};
+
+/// Adds the checks that consist of notices. Those about tokens belong to [`token_warnings`].
+pub(super) fn check_notices(checks: &mut Checks, report: &WatchReport) {
+    let releases = warnings(report, &[Code::FollowerSilent, Code::ReleaseOverdue]);
+    checks.add("releases", "no follower is missing, and no opened money waits too long", releases);
+    checks.add("back end", "the cluster has a payment back end", warnings(report, &[Code::NoBackEnd]));
+    let backups = warnings(report, &[Code::BackupMissing, Code::BackupOld, Code::SettingsNotSaved]);
+    checks.add("backups", "the last backup is recent enough", backups);
+    let treasury =
+        warnings(report, &[Code::TreasuryDown, Code::TreasuryProblem, Code::TreasuryCertificateExpiring]);
+    if report.is_treasury_running || !treasury.is_empty() {
+        checks.add("treasury", "a treasury runs, and reports no problem", treasury);
+    }
+    let others = warnings(report, &[Code::Other]);
+    if !others.is_empty() {
+        checks.add("notices", "", others);
+    }
+}
+
+/// Returns the warnings about tokens that expire soon. Too few valid ones fail the check `treasurers` instead.
+pub(super) fn token_warnings(report: &WatchReport) -> Vec<Finding> {
+    warnings(report, &[Code::TokenExpiring])
+}
+
+fn warnings(report: &WatchReport, codes: &[Code]) -> Vec<Finding> {
+    let notices = report.notices.iter().filter(|notice| codes.contains(&notice.code));
+    notices.map(|notice| warning(notice.line())).collect()
+}

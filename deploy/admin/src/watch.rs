@@ -1,0 +1,119 @@
+//! Notices what has stopped without an error: following, releases, backups and the treasury.
+//!
+//! ```text
+//!   follower, treasury --beats--> records --\
+//!   events, books, people, certificates ----+--> judge --> notices --> status, doctor, event show, console, alerts
+//! ```
+//! This file has the calls. A control node stores the beats, and judges whenever it is asked.
+//!
+//! Invariant: only [`judge()`] decides what is a notice. Its readers show the result.
+
+mod judge;
+mod notice;
+mod records;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use ticket::id::BuildId;
+use tokio::time::{sleep, timeout};
+
+pub use self::judge::{EventFacts, Facts, NodeCertificate, WARN_DAYS, judge};
+pub use self::notice::{Code, Fix, Notice, WatchReport};
+pub use self::records::{
+    FollowerBeat, FollowerRecord, OpenedMark, SNAPSHOT_KEY, SnapshotRecord, TREASURY_KEY, TreasuryBeat,
+    TreasuryRecord, follower_key,
+};
+use crate::connection::Connected;
+use crate::error::{ErrorKind, OpError, Result};
+use crate::http::json_body;
+
+pub const WATCH_PATH: &str = "/v1/watch";
+pub const FOLLOWER_BEAT_EVERY: Duration = Duration::from_secs(5);
+pub const TREASURY_BEAT_EVERY: Duration = Duration::from_millis(1_500);
+
+const REPORT_WITHIN: Duration = Duration::from_secs(5);
+const FOLLOWER_BEAT_WITHIN: Duration = Duration::from_secs(5);
+const TREASURY_BEAT_WITHIN: Duration = Duration::from_secs(2);
+
+const _: () = assert!(
+    2 * (FOLLOWER_BEAT_EVERY.as_millis() + FOLLOWER_BEAT_WITHIN.as_millis())
+        < records::FOLLOWER_SILENT_AFTER.as_millis(),
+    "one lost beat makes no follower silent"
+);
+const _: () = assert!(
+    2 * TREASURY_BEAT_EVERY.as_millis() + TREASURY_BEAT_WITHIN.as_millis() < records::LEASE_FOR.as_millis(),
+    "one lost beat ends no lease"
+);
+
+/// Asks a control node for the notices; `None` if it runs a version that has none.
+pub async fn ask(connected: &Connected) -> Result<Option<WatchReport>> {
+    match call(connected, Method::GET, WATCH_PATH, Bytes::new(), REPORT_WITHIN).await {
+        Ok(report) => Ok(Some(report)),
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error.of_read()),
+    }
+}
+
+/// Asks a control node for the notices. The report is empty if that node runs a version that has none.
+pub async fn report(connected: &Connected) -> Result<WatchReport> {
+    Ok(ask(connected).await?.unwrap_or_default())
+}
+
+/// Tells the cluster that a build is followed. The first beat records that it has to be, and may come before the
+/// activation. With `is_over`, the follower has ended as approved, so nobody has to follow any more.
+pub async fn follower_beat(connected: &Connected, build: BuildId, is_over: bool) -> Result<()> {
+    let beat = FollowerBeat { build, is_over };
+    match post::<bool>(connected, "/v1/watch/follower", &beat, FOLLOWER_BEAT_WITHIN).await {
+        // A node of an earlier version misses no follower.
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(()),
+        answer => answer.map(drop),
+    }
+}
+
+/// Sends a follower's beat at once, and then until the future is dropped.
+pub async fn keep_beating(connected: &Connected, build: BuildId) -> Infallible {
+    loop {
+        if let Err(error) = follower_beat(connected, build, false).await {
+            tracing::debug!(%error, "cannot tell the cluster that the follower runs");
+        }
+        sleep(FOLLOWER_BEAT_EVERY).await;
+    }
+}
+
+/// Takes, renews or gives up the treasury's lease. Returns true if this instance holds it now. A standby's beat
+/// changes nothing.
+pub async fn treasury_beat(connected: &Connected, beat: &TreasuryBeat) -> Result<bool> {
+    post(connected, "/v1/watch/treasury", beat, TREASURY_BEAT_WITHIN).await
+}
+
+async fn post<T: DeserializeOwned>(
+    connected: &Connected,
+    path: &str,
+    beat: &(impl Serialize + Sync),
+    within: Duration,
+) -> Result<T> {
+    let body = json_body(beat)?;
+    call(connected, Method::POST, path, body, within).await
+}
+
+async fn call<T: DeserializeOwned>(
+    connected: &Connected,
+    method: Method,
+    path: &str,
+    body: Bytes,
+    within: Duration,
+) -> Result<T> {
+    match timeout(within, connected.call_any(|_| false, method, path, body)).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            let message =
+                format!("no node answered {path} within {} s: see `hongbao status`", within.as_secs());
+            Err(OpError::new(ErrorKind::Unknown, message))
+        }
+    }
+}

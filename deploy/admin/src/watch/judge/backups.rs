@@ -1,0 +1,78 @@
+//! Judges the age of the last snapshot, and the copy of the cluster's directory in the store. Pure.
+
+use std::time::Duration;
+
+use world::UnixMs;
+
+use super::Facts;
+use crate::watch::notice::{Code, Fix, Notice};
+
+/// The treasury saves every 10 minutes while an event has not ended, and otherwise hourly. It may miss two saves.
+const BUSY_AGE_MAX: Duration = Duration::from_secs(30 * 60);
+const IDLE_AGE_MAX: Duration = Duration::from_secs(3 * 3_600);
+/// Maximum age without a store, while an event waits for its first slot or for its end.
+const WAITING_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+pub(super) fn snapshot_notice(facts: &Facts) -> Option<Notice> {
+    let saved_ms = if facts.has_store {
+        facts.treasury.as_ref().and_then(|treasury| treasury.snapshot_ms)
+    } else {
+        facts.snapshot.map(|snapshot| snapshot.saved_ms)
+    };
+    let (code, en, zh) = match saved_ms {
+        None => (Code::BackupMissing, "The cluster has no backup.".to_owned(), "集群没有备份。".to_owned()),
+        Some(saved_ms) if is_old(facts, saved_ms) => {
+            let time = facts.local_time(saved_ms);
+            let en = format!("The last backup is too old: it is of {time}.");
+            (Code::BackupOld, en, format!("最近一次备份已过旧，保存于 {time}。"))
+        }
+        Some(_) => return None,
+    };
+    let (fix, advice_en, advice_zh) = if !facts.has_store {
+        let en = "A store (`backup init`) makes backups automatic. Until then, save snapshots outside the cluster.";
+        (Fix::SaveSnapshot, en, "配置备份存储（backup init）后可自动备份。在此之前，请把快照保存到集群之外。")
+    } else if facts.is_treasury_down() {
+        (Fix::StartTreasury, "Start the treasury on finance's machine.", "请在财务的机器上启动财务服务。")
+    } else {
+        (
+            Fix::ListBackups,
+            "Read the treasury's log, and check the store.",
+            "请查看财务服务的日志，并检查备份存储。",
+        )
+    };
+    Some(Notice::new(code, format!("{en} {advice_en}"), format!("{zh}{advice_zh}"), Some(fix)))
+}
+
+fn is_old(facts: &Facts, saved_ms: UnixMs) -> bool {
+    let age = facts.now.since(saved_ms);
+    let has_unfinished = facts.events.iter().any(|event| !event.has_ended());
+    if facts.has_store {
+        let age_max = if has_unfinished { BUSY_AGE_MAX } else { IDLE_AGE_MAX };
+        return age > age_max;
+    }
+    if facts.events.iter().any(|event| event.first_slot_ms() <= facts.now && event.takes_opens(facts.now)) {
+        return age > BUSY_AGE_MAX;
+    }
+    if has_unfinished {
+        return age > WAITING_AGE_MAX;
+    }
+    facts.snapshot.zip(facts.last_end_revision).is_some_and(|(snapshot, ended)| snapshot.revision < ended)
+}
+
+pub(super) fn settings_notice(facts: &Facts) -> Option<Notice> {
+    let treasury = facts.running_treasury().filter(|_| facts.has_store)?;
+    let (en, zh) = match treasury.saved_settings {
+        None => (
+            "The store lacks the cluster's directory, which a restore needs.",
+            "备份存储中缺少恢复所需的集群目录。",
+        ),
+        Some(saved) if saved != facts.settings => (
+            "The cluster's directory in the store has other settings than the nodes.",
+            "备份存储中的集群目录与节点当前的配置不一致。",
+        ),
+        Some(_) => return None,
+    };
+    let en = format!("{en} Save it on the operators' machine.");
+    let zh = format!("{zh}请在运维的机器上保存。");
+    Some(Notice::new(Code::SettingsNotSaved, en, zh, Some(Fix::SaveSettings)))
+}

@@ -1,0 +1,127 @@
+//! Stores the signs of life: the beats of followers and of the treasury, and the time of the last snapshot.
+//!
+//! Invariants: a beat is dated by this node's clock, not by its sender's. A deleted event gets no new record.
+
+use std::future::ready;
+use std::time::Duration;
+
+use access::records::{self, Update, Versioned, put, unchanged};
+use admin::error::{ErrorKind, OpError, Result};
+use admin::watch::{
+    FollowerBeat, FollowerRecord, SNAPSHOT_KEY, SnapshotRecord, TREASURY_KEY, TreasuryBeat, TreasuryRecord,
+    follower_key,
+};
+use kvsvr::api::Kv;
+use payment::deletion::deleted_key;
+use serde_json::Value;
+use ticket::control::{FORMAT, encode};
+use tokio::time::timeout;
+use world::{Clock, UnixMs};
+
+use super::read_amounts;
+use crate::context::{AdminContext, parse_json};
+
+/// Attempts while other nodes take the same beat, or a standby's.
+const ATTEMPTS_MAX: u32 = 4;
+const INSTANCE_BYTES_MAX: usize = 256;
+/// Time that a data group may hold up a follower's beat.
+const MARKED_WITHIN: Duration = Duration::from_millis(500);
+/// Time that the system group may hold up the end of a snapshot.
+const NOTED_WITHIN: Duration = Duration::from_secs(3);
+
+/// Takes a beat of a `follower` or of the `treasury`. Answers true if it counts.
+pub(crate) async fn beat(admin: &AdminContext, sender: &str, body: &[u8]) -> Result<Value> {
+    let kv = &*admin.kv;
+    let now = admin.clock.now();
+    let counts = match sender {
+        "follower" => {
+            let beat: FollowerBeat = parse_json(body)?;
+            Box::pin(take_follower_beat(kv, beat, now)).await?
+        }
+        "treasury" => {
+            let beat: TreasuryBeat = parse_json(body)?;
+            Box::pin(take_treasury_beat(kv, &beat, now)).await?
+        }
+        _ => return Err(OpError::new(ErrorKind::NotFound, "only a follower and the treasury send beats")),
+    };
+    Ok(Value::Bool(counts))
+}
+
+/// Stores a follower's beat. Returns false if the event is deleted.
+async fn take_follower_beat(kv: &dyn Kv, beat: FollowerBeat, now: UnixMs) -> Result<bool> {
+    let key = follower_key(beat.build);
+    let stored = records::get::<FollowerRecord>(kv, &key).await?.map(|seen| seen.record);
+    let mark = stored.and_then(|stored| stored.mark);
+    let is_mark_due = stored.is_none_or(|stored| stored.is_mark_due(now));
+    let mut record = FollowerRecord { format: FORMAT, beat_ms: now, is_over: beat.is_over, mark };
+    if is_mark_due && let Ok(Ok(amounts)) = timeout(MARKED_WITHIN, read_amounts(kv, beat.build)).await {
+        record.move_mark(amounts.opened, amounts.released, now);
+    }
+    // Of two followers' beats, either may stay.
+    let is_kept = unchanged(deleted_key(beat.build), None);
+    let write = put(key, &record);
+    Ok(records::write(kv, vec![is_kept], vec![write]).await?.succeeded)
+}
+
+/// Takes, renews or ends the treasury's lease. Returns true if the sender holds it now.
+async fn take_treasury_beat(kv: &dyn Kv, beat: &TreasuryBeat, now: UnixMs) -> Result<bool> {
+    if !(1..=INSTANCE_BYTES_MAX).contains(&beat.instance.len()) {
+        let message = format!("the name of a treasury's instance must have 1 to {INSTANCE_BYTES_MAX} bytes");
+        return Err(OpError::new(ErrorKind::Invalid, message));
+    }
+    let decide = |seen: Option<Versioned<TreasuryRecord>>| {
+        let update = match TreasuryRecord::after(seen.map(|seen| seen.record), beat, now) {
+            Some(record) => Update::write(record, !beat.is_leaving),
+            None => Update::Keep(false),
+        };
+        ready(Ok::<_, OpError>(update))
+    };
+    records::update(kv, TREASURY_KEY, ATTEMPTS_MAX, decide, contended).await
+}
+
+fn contended() -> OpError {
+    OpError::contended("another treasury changed the lease meanwhile: send the next beat")
+}
+
+/// Notes that a snapshot was sent to its end. A failure only leaves a notice standing, so the snapshot still counts.
+pub(crate) async fn note_snapshot(kv: &dyn Kv, record: SnapshotRecord) {
+    let value = encode(&record);
+    match timeout(NOTED_WITHIN, kv.put(SNAPSHOT_KEY.as_bytes(), &value)).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "cannot note the time of the snapshot"),
+        Err(_) => tracing::warn!("cannot note the time of the snapshot: KvSvr did not answer in time"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsvr::testing::LocalKv;
+    use ticket::id::BuildId;
+
+    use super::*;
+
+    const BEAT: FollowerBeat = FollowerBeat { build: BuildId([1; 16]), is_over: false };
+
+    #[tokio::test]
+    async fn a_followers_beat_is_stored_before_the_activation_and_not_after_the_deletion() {
+        let kv = LocalKv::new(1);
+        assert!(take_follower_beat(&kv, BEAT, UnixMs(1)).await.expect("written"));
+        kv.put(deleted_key(BEAT.build).as_bytes(), b"{}").await.expect("deleted");
+        assert!(!take_follower_beat(&kv, BEAT, UnixMs(2)).await.expect("answered"));
+        let stored = records::get::<FollowerRecord>(&kv, &follower_key(BEAT.build)).await.expect("read");
+        assert_eq!(stored.expect("the first beat").record.beat_ms, UnixMs(1));
+    }
+
+    #[tokio::test]
+    async fn one_treasury_holds_the_lease_until_it_leaves() {
+        let kv = LocalKv::new(1);
+        let holds = async |instance: &str, is_leaving: bool| {
+            let beat = TreasuryBeat { instance: instance.to_owned(), is_leaving, ..TreasuryBeat::default() };
+            take_treasury_beat(&kv, &beat, UnixMs(1)).await.expect("answered")
+        };
+        assert!(holds("first", false).await);
+        assert!(!holds("second", false).await);
+        assert!(!holds("first", true).await);
+        assert!(holds("second", false).await);
+    }
+}
