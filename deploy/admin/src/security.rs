@@ -10,3 +10,4 @@ pub mod key_source;
 pub mod keys;
 pub mod people;
 pub mod pki;
+pub mod recovery;

@@ -39,6 +39,7 @@ use ticket::control::FORMAT;
 use ticket::digest::Digest;
 use world::UnixMs;
 
+pub(crate) use self::agendas::surviving_follow;
 pub(crate) use self::direct::{
     begin_purge, credit_of, credited_builds, end_credit, may_purge, note_purged, purge_of,
 };

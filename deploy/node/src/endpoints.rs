@@ -14,6 +14,7 @@ use admin::security::invitations::InviteRequest;
 use admin::security::keys::{self, Verb};
 use admin::security::people::PersonRequest;
 use admin::security::pki;
+use admin::security::recovery::RecoveryVerifier;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -40,7 +41,7 @@ use crate::event::dead_letters::{check_redrive, redrive, write_off};
 use crate::event::{activate, amend, balances, history, holds, record, support};
 use crate::files::arrival::Arrival;
 use crate::files::{amended_secrets, resources, slot_keys};
-use crate::health::{machine, payouts};
+use crate::health::{machine, payouts, watch};
 use crate::logins::sessions;
 use crate::payments::late_opens;
 use crate::payouts::mandates::Mandates;
@@ -70,15 +71,17 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     let manifests =
         move |edition: Edition| reader.manifest(edition).map(|(manifest, digest, _)| (manifest, digest));
     let builds = deeds::Builds { worth: Box::new(worth), manifest: Box::new(manifests) };
-    let guard =
-        Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, builds, mandates(&admin));
+    let treasurers = admin.cluster.treasurers;
+    let recovery = RecoveryVerifier::of(&admin.cluster);
+    let guard = Guard::new((admin.node, kv, clock), token, treasurers, builds, mandates(&admin), recovery);
     Router::new().fallback(move |request: Request| async move {
         guard.pass(request, |call| answer(admin, call)).await.map_err(Refusal)
     })
 }
 
 fn mandates(admin: &Arc<AdminContext>) -> Mandates {
-    Mandates { kv: Arc::clone(&admin.kv), facts: Arc::clone(admin) as _ }
+    let has_store = admin.cluster.backup.is_some();
+    Mandates { kv: Arc::clone(&admin.kv), facts: Arc::clone(admin) as _, has_store }
 }
 
 async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder }: Call) -> Result<Response> {
@@ -176,6 +179,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["certificates", "revoked"] => json(pki::revoked(kv).await?),
         ["builds", ..] => Box::pin(read_build(admin, words)).await,
         ["payouts"] => json(payouts::report(admin).await?),
+        ["watch"] => json(Box::pin(watch::report(admin)).await?),
         ["packets", id] => json(support::packet(admin, parse(id)?).await?),
         ["event"] => json(record::report(admin).await?),
         ["events"] => json(history::list(admin).await?),
@@ -250,6 +254,7 @@ async fn change(
         }
         ("POST", ["drain"]) => json(members::drain(&admin.host, &admin.drained, &parse_json(body)?).await),
         ("POST", ["nodes"]) => json(Box::pin(nodes::change(admin, &parse_json(body)?)).await?),
+        ("POST", ["watch", sender]) => json(Box::pin(watch::beat(admin, sender, body)).await?),
         ("POST", ["rebalance"]) => json(members::rebalance(&admin.host).await),
         ("POST", ["members", node]) => {
             let cluster = admin.nodes.cluster();

@@ -1,7 +1,7 @@
 //! Agendas: several steps of one build that a second treasurer approves at once.
 //!
 //! The requester then runs the steps as single commands, and the node finds the agenda that covers each. A step
-//! beyond the agenda needs its own approval.
+//! beyond the agenda needs its own approval. The treasury can take the step `Follow` of any agenda, and no other.
 //!
 //! Not here: what an agenda covers (`authority/agendas.rs` in crate `node`).
 
@@ -178,6 +178,17 @@ pub struct Agenda {
     pub account: Option<String>,
     /// End of the other steps.
     pub until_ms: UnixMs,
+}
+
+impl Agenda {
+    /// Returns the part that lets a follower run; `None` if there is none.
+    pub fn only_follow(mut self) -> Option<Agenda> {
+        self.steps.retain(|step| matches!(step, AgendaStep::Follow(_)));
+        if self.steps.is_empty() {
+            return None;
+        }
+        Some(Agenda { switch: None, switched_at: None, ..self })
+    }
 }
 
 /// Begins an agenda, or continues it. `Refused` until a second treasurer has approved it. Steps that are done

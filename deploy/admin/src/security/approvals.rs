@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use ticket::id::BuildId;
 use world::poll::Poll;
 use world::text::printable;
 
@@ -22,6 +23,15 @@ pub struct DeclineRequest {
 /// Reads the requests that have not expired, by their ids.
 pub async fn list(connected: &Connected) -> Result<BTreeMap<String, Approval>> {
     connected.get("/v1/approvals").await
+}
+
+/// Returns true if an agenda of any treasurer lets the treasury follow this build. A cluster with one treasurer
+/// stores no agendas.
+pub async fn is_followed(connected: &Connected, build: BuildId) -> Result<bool> {
+    let requests = list(connected).await?.into_values();
+    let in_use = requests.filter(|request| request.state == ApprovalState::InUse);
+    let mut followers = in_use.filter_map(|request| request.agenda?.only_follow());
+    Ok(followers.any(|agenda| agenda.build == build))
 }
 
 /// Returns the only request whose id begins with these digits.

@@ -16,7 +16,8 @@ use world::UnixMs;
 use world::subject::PersonRole;
 
 use crate::api::Stake;
-use crate::error::{Context, ErrorKind, Result};
+use crate::config::TREASURY;
+use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::security::accepted::Accepted;
 use crate::security::agenda::Agenda;
 use crate::security::details::Details;
@@ -34,6 +35,15 @@ pub const LONG_APPROVAL_FOR: Duration = Duration::from_secs(24 * 3_600);
 pub fn new_token() -> Result<String> {
     let secret = world::rng::secret_bytes().context(ErrorKind::Other, "generating a token")?;
     Ok(HEXLOWER.encode(&secret))
+}
+
+/// Refuses the name that a cluster with a backup store reserves for its treasury.
+pub fn check_not_treasury(name: &str) -> Result<()> {
+    if name == TREASURY {
+        let message = format!("the name {TREASURY} is reserved for the treasury service: choose another");
+        return Err(OpError::new(ErrorKind::Invalid, message));
+    }
+    Ok(())
 }
 
 /// The answer to `GET /v1/me`.

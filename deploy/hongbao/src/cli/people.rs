@@ -3,6 +3,8 @@
 //!
 //! Invariant: a token is generated on its owner's machine and never shared; others see only its digest.
 
+mod recovery;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +14,9 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
 use admin::security::approvals::{DeclineRequest, find, list};
 use admin::security::invitations::{Invitation, InviteRequest, new_code};
-use admin::security::people::{Approval, ApprovalState, Person, PersonRequest, new_token};
+use admin::security::people::{
+    Approval, ApprovalState, Person, PersonRequest, check_not_treasury, new_token,
+};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::Method;
@@ -55,6 +59,9 @@ pub(super) enum PersonCommand {
         /// Days until the token expires
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
+        /// Appoint a treasurer with this recovery key, without a token or an approval
+        #[arg(long, value_name = "FILE")]
+        recovery_key: Option<PathBuf>,
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
@@ -153,9 +160,12 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
             let digest = Digest::of(token.as_bytes());
             print(format, &json!({ "digest": digest }), |_| digest.to_string())
         }
-        PersonCommand::Add { name, role, digest, days, target, why, dry_run } => {
+        PersonCommand::Add { name, role, digest, days, recovery_key, target, why, dry_run } => {
             let request = PersonRequest { name, role, token: digest, days, revision: None };
-            put(&why.give(target.connect()?), request, dry_run, format).await
+            match recovery_key {
+                Some(key_file) => recovery::appoint(&target, &why, request, &key_file, dry_run, format).await,
+                None => put(&why.give(target.connect()?), request, dry_run, format).await,
+            }
         }
         PersonCommand::Invite(args) => invite(args, format).await,
         PersonCommand::Revoke { name, target, why, dry_run } => {
@@ -182,7 +192,7 @@ async fn invite(Invite { name, role, days, target, why, dry_run }: Invite, forma
     if dry_run {
         let InviteRequest { name, code: token, .. } = request;
         let person = PersonRequest { name: name.clone(), role, token, days, revision: None };
-        node::dry_run::check_person(&connected, &person).await?;
+        check_person(&connected, &person).await?;
         let text =
             format!("would print a link to {office}, by which {name} gets the role {role} for {days} days");
         return dry_run::report(format, json!({ "name": name, "role": role, "days": days }), &text);
@@ -239,8 +249,16 @@ async fn put(connected: &Connected, request: PersonRequest, dry_run: bool, forma
     })
 }
 
+/// Makes the nodes' checks of a request, for a dry run.
+async fn check_person(connected: &Connected, request: &PersonRequest) -> Result<()> {
+    if connected.cluster.backup.is_some() && request.days > 0 {
+        check_not_treasury(&request.name)?;
+    }
+    node::dry_run::check_person(connected, request).await
+}
+
 async fn try_put(connected: &Connected, request: &PersonRequest, format: Format) -> Result<()> {
-    node::dry_run::check_person(connected, request).await?;
+    check_person(connected, request).await?;
     let PersonRequest { name, role, days, .. } = request;
     let mut text = match days {
         0 => format!("would revoke the token of {name}, who has the role {role}"),

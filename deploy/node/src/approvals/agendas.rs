@@ -8,7 +8,7 @@ use admin::error::Result;
 use admin::security::people::{Approval, ApprovalState};
 use kvsvr::api::{ControlOp, Kv};
 use payment::payout::mandate::{Mandate, mandate_key};
-use ticket::control::encode;
+use ticket::control::{decode, encode};
 use ticket::digest::Digest;
 use world::UnixMs;
 
@@ -37,6 +37,18 @@ pub(crate) async fn take_step(kv: &dyn Kv, id: &str, deed: &Deed, now: UnixMs) -
     };
     let step_id = store(kv, &requests, deed, &step).await?;
     Ok(Permit::of(&step_id, &step))
+}
+
+/// Returns what a cluster that is restored from its store keeps of a stored request: an agenda in use, with only
+/// its step `Follow`. The lost cluster may have taken any other step, or spent any other request.
+pub(crate) fn surviving_follow(key: &str, value: &[u8]) -> Option<Vec<u8>> {
+    let mut request: Approval = decode(key, value).ok()?;
+    if request.state != ApprovalState::InUse {
+        return None;
+    }
+    let follow = request.agenda.take()?.only_follow()?;
+    request.agenda = Some(Box::new(follow));
+    Some(encode(&request))
 }
 
 /// Ends the agendas that a person has asked for or approved. They would outlast a stolen token by weeks.

@@ -3,7 +3,8 @@
 //! ```text
 //!   launch   activate, follow          amend   amend, follow          finish   close, release or credit, refund
 //! ```
-//! Invariant: an agenda serves only its requester, with the same certificate, and only its build.
+//! Invariant: an agenda serves only its build, and only its requester with the same certificate. Its step `Follow`
+//! also serves the treasury.
 //!
 //! Not here: the bounds of each step (`agendas/cover.rs`).
 
@@ -53,6 +54,13 @@ struct Begun {
     shown: Option<Box<Details>>,
 }
 
+impl Begun {
+    fn only_follow(mut self) -> Option<Begun> {
+        self.agenda = self.agenda.only_follow()?;
+        Some(self)
+    }
+}
+
 async fn begun(kv: &dyn Kv, now: UnixMs) -> Result<Vec<Begun>> {
     let requests = approvals::list(kv, now).await?.into_iter();
     let in_use = requests.filter(|(_, request)| request.state == ApprovalState::InUse);
@@ -99,6 +107,14 @@ fn remaining(steps: &[AgendaStep], manifest: Digest, event: Option<&EventRecord>
     steps.iter().filter(|step| !is_done(step)).cloned().collect()
 }
 
+/// Returns the refusal for anything that the treasury may not do.
+pub(super) fn beyond_treasury() -> OpError {
+    let message = "the treasury can only follow an event, within an agenda that two treasurers have approved, \
+                   and none covers this call. `event launch … --follow` asks for that approval; for \
+                   any other command, use your own certificate and token";
+    OpError::new(ErrorKind::Refused, message)
+}
+
 fn check_steps(steps: &[AgendaStep]) -> Result<()> {
     if steps.len() > STEPS_MAX || steps.iter().skip(1).any(AgendaStep::is_switch) {
         let message = format!(
@@ -116,6 +132,13 @@ impl Judge<'_> {
     /// Starts using the deed's own approval, or else an agenda that covers it. `Refused`, with the id to approve,
     /// if there is neither.
     pub(super) async fn permit(&self, proposal: &Proposal, deed: &Deed, reason: &str) -> Result<Permit> {
+        if self.is_treasury {
+            // A request in its name could be approved by the treasurer who sits at its machine. Only a switch is
+            // compared with figures.
+            let no_figures = Details::new(Vec::new());
+            let permit = Box::pin(self.use_agenda(proposal, deed, &no_figures)).await?;
+            return permit.ok_or_else(beyond_treasury);
+        }
         proposal.new_delay_ms().map_or(Ok(()), delay::check)?;
         let mut agenda = None;
         if let Proposal::Agenda(request) = proposal {
@@ -166,6 +189,9 @@ impl Judge<'_> {
         let edition = event.as_ref().map_or(build.into(), EventRecord::edition);
         let budget = (self.builds.worth)(edition, None)?.fen;
         let terms = self.terms(build).await?;
+        if let Proposal::Payout(request) = proposal {
+            self.payouts.check_first_release(request, terms.as_ref())?;
+        }
         let attempt =
             Attempt { proposal, sentence: &deed.sentence, details, event, terms, budget, now: self.now };
         for Begun { id, asked_ms, agenda, shown, .. } in agendas {
@@ -182,11 +208,14 @@ impl Judge<'_> {
         Asker::new(self.asker, self.holder).certified
     }
 
+    /// Returns a build's agendas, as far as they serve the asker.
     async fn own_agendas(&self, build: BuildId) -> Result<Vec<Begun>> {
         let mut agendas = begun(self.kv, self.now).await?;
-        agendas.retain(|Begun { asked_by, agenda, .. }| {
-            asked_by == self.asker && agenda.certified == self.certified() && agenda.build == build
-        });
+        agendas.retain(|found| found.agenda.build == build);
+        if self.is_treasury {
+            return Ok(agendas.into_iter().filter_map(Begun::only_follow).collect());
+        }
+        agendas.retain(|found| found.asked_by == self.asker && found.agenda.certified == self.certified());
         Ok(agendas)
     }
 
@@ -247,6 +276,9 @@ impl Judge<'_> {
         let follows = agenda.steps.iter().any(|step| matches!(step, AgendaStep::Follow(_)));
         if follows && request.new_delay_ms().is_none() {
             figures = joined(figures, self.describe_delay(build).await?);
+        }
+        if follows && self.payouts.has_store {
+            figures = joined(figures, Some("the treasury follows too, with no terminal open".to_owned()));
         }
         let sentence = self.sentence(&agenda, &manifest, terms.as_ref(), request.delay_ms)?;
         Ok(Some((Deed { sentence, figures, end: DeedEnd::Steps }, agenda)))

@@ -93,6 +93,8 @@ pub(crate) struct Judge<'j> {
     pub asker: &'j str,
     /// Holder of the asker's certificate, if the connection names one.
     pub holder: Option<&'j Subject>,
+    /// True if the asker is the treasury, which makes no requests.
+    pub is_treasury: bool,
     pub now: UnixMs,
 }
 

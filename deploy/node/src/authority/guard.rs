@@ -11,16 +11,21 @@
 
 mod elsewhere;
 mod invitees;
+mod recovery;
+mod tokens;
+mod treasury;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::config::TREASURY;
 use admin::connection::viewer_token;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::older::NO_ENDPOINT;
 use admin::security::journal::{Command, End, Note, Outcome, noted};
 use admin::security::people::Identity;
+use admin::security::recovery::RecoveryVerifier;
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
@@ -39,9 +44,10 @@ use world::subject::{NodeRole, PersonRole, Subject};
 use world::{Clock, NodeId};
 
 use self::elsewhere::end_elsewhere;
+use self::tokens::Known;
 use crate::approvals::{self, DeedEnd, Permit};
 use crate::authority::deeds::{Builds, Judge, Verdict};
-use crate::authority::people::{self, ADMIN, ANYBODY, People};
+use crate::authority::people::{self, ADMIN, ANYBODY};
 use crate::authority::proposal::{Proposal, recognise, recognise_early_start};
 use crate::authority::{agendas, journal, overtaken, rights};
 use crate::context::receive;
@@ -51,10 +57,6 @@ use crate::payouts::mandates::Mandates;
 const WRONG_TOKENS_MAX: u32 = 50;
 /// Time after which it may send another one.
 const WRONG_TOKEN_EVERY: Duration = Duration::from_secs(1);
-const WRONG_TOKENS_KEPT: usize = 16;
-/// Time for which people are known before they are read again.
-const KNOWN_FOR: Duration = Duration::from_secs(1);
-const READ_WITHIN: Duration = Duration::from_secs(1);
 /// Without a quorum no command is carried out, and operators hear it within 5 s.
 const BEGUN_WITHIN: Duration = Duration::from_secs(3);
 /// Characters of a request, an error or a change that an entry keeps.
@@ -76,23 +78,11 @@ pub(crate) struct Guard {
     takes_two: bool,
     builds: Builds,
     payouts: Mandates,
+    /// `None` if the cluster has no recovery key.
+    recovery: Option<RecoveryVerifier>,
     known: tokio::sync::Mutex<Known>,
     wrong: Mutex<AuthThrottle>,
     last_wrong: Mutex<VecDeque<Digest>>,
-}
-
-#[derive(Default)]
-struct Known {
-    read_at: Option<Duration>,
-    /// Start of the last read, if it succeeded.
-    current_at: Option<Duration>,
-    people: Option<Arc<People>>,
-}
-
-impl Known {
-    fn has(&self, token: Digest) -> bool {
-        self.people.as_ref().is_some_and(|people| people.values().any(|person| person.record.token == token))
-    }
 }
 
 /// An authorised call.
@@ -119,18 +109,27 @@ struct Caller {
     may_be_treasurer: bool,
     /// True if the caller has shown a personal token.
     is_personal: bool,
+    /// True for the treasury of a cluster with two treasurers.
+    is_treasury: bool,
 }
 
 impl Caller {
     fn new(name: String, role: PersonRole, head: &Parts) -> Caller {
         let from = head.extensions.get().copied().unwrap_or_default();
-        Caller { name, role, from, may_be_treasurer: false, is_personal: false }
+        Caller { name, role, from, may_be_treasurer: false, is_personal: false, is_treasury: false }
+    }
+
+    fn treasury(role: PersonRole, head: &Parts) -> Caller {
+        Caller { is_treasury: true, ..Caller::new(TREASURY.to_owned(), role, head) }
     }
 
     fn check(&self, least: PersonRole) -> Result<()> {
         ErrorKind::Unavailable.unless(least <= self.role || !self.may_be_treasurer, || {
             "this node cannot check your role: try again when two of three zones serve".to_owned()
         })?;
+        if self.role < least && self.is_treasury {
+            return Err(agendas::beyond_treasury());
+        }
         if self.role < least {
             return Err(people::lacks_role(&self.name, self.role, least));
         }
@@ -169,12 +168,25 @@ impl Guard {
         treasurers: u8,
         builds: Builds,
         payouts: Mandates,
+        recovery: Option<RecoveryVerifier>,
     ) -> Arc<Guard> {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         let takes_two = people::takes_two(treasurers, token.as_deref());
         let known = tokio::sync::Mutex::default();
         let last_wrong = Mutex::default();
-        Arc::new(Guard { node, kv, clock, token, takes_two, builds, payouts, known, wrong, last_wrong })
+        Arc::new(Guard {
+            node,
+            kv,
+            clock,
+            token,
+            takes_two,
+            builds,
+            payouts,
+            recovery,
+            known,
+            wrong,
+            last_wrong,
+        })
     }
 
     /// Authorises a request, and runs `work` on it.
@@ -203,17 +215,21 @@ impl Guard {
                 if words.starts_with(&["invitations"]) {
                     return Box::pin(self.serve_invitee(&head, call)).await;
                 }
+                if words == ["people", "recovery"] {
+                    return Box::pin(self.serve_recovery(&head, call)).await;
+                }
                 return work(call).await;
             }
             _ => return Err(unknown(&words)),
         };
-        let caller = self.identify(&head).await?;
+        let mut caller = self.identify(&head).await?;
+        let body = Box::pin(self.admit_treasury(&mut caller, &head, body)).await?;
         if let Err(denied) = caller.check(role) {
             // Adding the second treasurer demotes the cluster's token, whose holder may still need to retry.
             if !(self.takes_two && caller.role == Operator && method == Method::PUT && words == ["people"]) {
                 return Err(denied);
             }
-            let repetition = Box::pin(self.repetition(&caller.name, &words, body)).await.ok_or(denied)?;
+            let repetition = Box::pin(self.repetition(&caller, &words, body)).await.ok_or(denied)?;
             return work(Call { method, path, body: Body::from(repetition), by: caller.name, holder }).await;
         }
         if words == ["me"] {
@@ -227,7 +243,7 @@ impl Guard {
         let proposal = Box::pin(self.proposal(&caller, (method.as_str(), &words), &body)).await?;
         let asked = Asked::read(&head, &words, &body);
         if let Some(Proposal::Agenda(request)) = proposal.as_ref().filter(|_| asked.dry_run) {
-            let judge = self.judge(&caller.name, holder.as_ref());
+            let judge = self.judge(&caller, holder.as_ref());
             return Ok(Json(Box::pin(judge.unapproved(request)).await?.is_empty()).into_response());
         }
         // Keys must not reach the journal.
@@ -249,6 +265,7 @@ impl Guard {
         call: (&str, &[&str]),
         body: &[u8],
     ) -> Result<Option<Proposal>> {
+        self.check_new_name(call, body)?;
         let mut proposal = recognise(&*self.kv, call, body).await?;
         if proposal.is_none() && self.takes_two {
             proposal = recognise_early_start(&*self.kv, call, body, self.clock.now()).await?;
@@ -262,6 +279,9 @@ impl Guard {
     /// Turns the identity that a caller proves into a name and a role: by a token of one's own, by a
     /// certificate, or by the cluster's token. Every way to prove one belongs here.
     async fn identify(&self, head: &Parts) -> Result<Caller> {
+        if self.has_treasury_certificate(head) {
+            return Ok(Caller::treasury(Operator, head));
+        }
         let from: Source = head.extensions.get().copied().unwrap_or_default();
         let certified = match head.extensions.get::<Arc<PeerIdentity>>().map(|identity| &identity.subject) {
             Some(Subject::Person { name, role }) => Some((name.clone(), *role)),
@@ -328,64 +348,15 @@ impl Guard {
         Ok(caller)
     }
 
-    fn check_not_held_up(&self, from: Source) -> Result<()> {
-        let is_held_up = self.wrong.lock().is_held_up(from, self.clock.uptime());
-        ErrorKind::Unavailable.unless(!is_held_up, || {
-            format!(
-                "too many wrong tokens came from {from}: stop the program that sends them, and try again \
-                 in a second"
-            )
-        })
-    }
-
-    /// Counts a wrong token, unless it came a short while ago: a script that repeats an expired one guesses
-    /// nothing, and must not keep the operators on its machine from `pause`.
-    fn count_guess(&self, token: Digest, from: Source) {
-        let mut last = self.last_wrong.lock();
-        if last.contains(&token) {
-            return;
-        }
-        last.truncate(WRONG_TOKENS_KEPT - 1);
-        last.push_front(token);
-        if self.wrong.lock().begin(from, self.clock.uptime()) {
-            tracing::warn!(source = %from, "refused a request with a wrong token");
-        }
-    }
-
-    /// Returns everybody who is known. When KvSvr does not answer, the last ones stay.
-    ///
-    /// A `token` that nobody has may have been added a moment ago, so the people are read again. Callers who
-    /// wait together share that read, and none is made while KvSvr fails.
-    async fn people(&self, token: Option<Digest>) -> Result<Arc<People>> {
-        let arrived = self.clock.uptime();
-        let mut known = self.known.lock().await;
-        let may_be_new =
-            token.is_some_and(|token| !known.has(token)) && known.current_at.is_some_and(|at| at <= arrived);
-        let now = self.clock.uptime();
-        if may_be_new || known.read_at.is_none_or(|at| at + KNOWN_FOR <= now) {
-            let read = tokio::time::timeout(READ_WITHIN, people::all(&*self.kv)).await;
-            known.current_at = matches!(read, Ok(Ok(_))).then_some(now);
-            match read {
-                Ok(Ok(people)) => known.people = Some(Arc::new(people)),
-                _ => tracing::info!("cannot read the list of people from KvSvr"),
-            }
-            known.read_at = Some(self.clock.uptime());
-        }
-        let hint = "try again when two of three zones serve";
-        known
-            .people
-            .clone()
-            .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {hint}"))
-    }
-
-    fn judge<'j>(&'j self, asker: &'j str, holder: Option<&'j Subject>) -> Judge<'j> {
+    fn judge<'j>(&'j self, caller: &'j Caller, holder: Option<&'j Subject>) -> Judge<'j> {
         let Guard { kv, builds, payouts, clock, .. } = self;
-        Judge { kv: &**kv, builds, payouts, asker, holder, now: clock.now() }
+        let is_treasury = caller.is_treasury;
+        Judge { kv: &**kv, builds, payouts, asker: &caller.name, holder, is_treasury, now: clock.now() }
     }
 
     /// Returns a request to add a treasurer in a form that can change nothing, if `asker` has carried it out
     /// already.
-    async fn repetition(&self, asker: &str, words: &[&str], body: Body) -> Option<Bytes> {
+    async fn repetition(&self, asker: &Caller, words: &[&str], body: Body) -> Option<Bytes> {
         let body = receive(words, body).await.ok()?;
         let proposal = recognise(&*self.kv, ("PUT", words), &body).await.ok()??;
         let judge = self.judge(asker, None);
@@ -396,11 +367,12 @@ impl Guard {
     /// Ties a call to the state in which it is judged, and takes the approval that it needs, if any.
     async fn authorise(
         &self,
+        caller: &Caller,
         mut proposal: Proposal,
         call: &mut Call,
         reason: &str,
     ) -> Result<Option<(Permit, DeedEnd)>> {
-        let judge = self.judge(&call.by, call.holder.as_ref());
+        let judge = self.judge(caller, call.holder.as_ref());
         if let Proposal::Agenda(request) = &mut proposal
             && request.reason.is_empty()
         {
@@ -425,8 +397,13 @@ impl Guard {
     ) -> Result<Response> {
         let reason = beginning(reason);
         let approved = match proposal {
-            Some(proposal) => Box::pin(self.authorise(proposal, &mut call, &reason)).await,
+            Some(proposal) => Box::pin(self.authorise(&caller, proposal, &mut call, &reason)).await,
             None => Ok(None),
+        };
+        let approved = match approved {
+            // Nothing was asked for, and the treasury tries again for as long as it runs.
+            Err(refusal) if caller.is_treasury => return Err(refusal.of_read()),
+            approved => approved,
         };
         let permit = approved.as_ref().ok().cloned().flatten();
         let begun = Command {
@@ -465,6 +442,21 @@ impl Guard {
             tracing::error!(entry = of, %end, %error, "cannot write a command's outcome to the journal");
         }
         answer
+    }
+
+    /// Carries out a command whose proof is in its body, also if the caller disconnects. The entry keeps `recorded`.
+    async fn carry_out_proven<F>(
+        self: Arc<Guard>,
+        caller: Caller,
+        reason: String,
+        (call, recorded): (Call, Bytes),
+        work: impl FnOnce(Call) -> F + Send + 'static,
+    ) -> Result<Response>
+    where
+        F: Future<Output = Result<Response>> + Send + 'static,
+    {
+        let acting = async move { self.carry_out(caller, (None, reason), (call, recorded), work).await };
+        tokio::spawn(acting).await.context(ErrorKind::Other, "the command panicked; see the node's log")?
     }
 
     async fn spend(&self, id: &str) -> Result<()> {

@@ -16,7 +16,7 @@ use admin::security::journal::{self, Outcome};
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::cash::{CashBook, Way};
-use payment::payout::mandate::{Mandate, Scope, last_open, mandate_key};
+use payment::payout::mandate::{Mandate, Scope, Terms, last_open, mandate_key};
 use payment::payout::settings::Backend;
 use payment::payout::store;
 use ticket::edition::Edition;
@@ -54,6 +54,8 @@ pub(crate) trait PayoutFacts: Send + Sync {
 pub(crate) struct Mandates {
     pub kv: Arc<dyn Kv>,
     pub facts: Arc<dyn PayoutFacts>,
+    /// True if the cluster has a backup store, and so a treasury.
+    pub has_store: bool,
 }
 
 /// A step's effect on the mandate as it was read.
@@ -134,6 +136,8 @@ impl Mandates {
         now: UnixMs,
     ) -> Result<Plan> {
         let mandate = seen.as_ref().map(|seen| &seen.record);
+        self.check_logged(request)?;
+        self.check_first_release(request, mandate.map(Mandate::terms))?;
         if !is_allowed_while_behind(&request.step, mandate) {
             check_caught_up(&*self.kv, request.build).await?;
         }
@@ -145,6 +149,30 @@ impl Mandates {
             self.check_may_begin(request.build).await?;
         }
         Ok(Plan { revision: seen.map(|seen| seen.revision), effect })
+    }
+
+    /// Refuses a grant or new terms to a machine that would log into its own directory, and not into the store.
+    fn check_logged(&self, request: &PayoutRequest) -> Result<()> {
+        let writes_no_log =
+            matches!(request.step, PayoutStep::Pause | PayoutStep::Resume | PayoutStep::Finish { .. });
+        if !self.has_store || request.is_logged || writes_no_log {
+            return Ok(());
+        }
+        let message = "this cluster logs its payouts in a backup store, but your cluster.toml has no [backup]: \
+                       get the current cluster.toml and secrets/backup.key";
+        Err(OpError::new(ErrorKind::Refused, message))
+    }
+
+    /// Tells the loser of a race for the first release to try again. The treasury and a terminal begin at the same
+    /// moment, and may choose different terms; a second attempt reads those `in_force`.
+    pub fn check_first_release(&self, request: &PayoutRequest, in_force: Option<&Terms>) -> Result<()> {
+        let PayoutStep::Release { terms: signed, .. } = &request.step else { return Ok(()) };
+        let is_first = signed.terms.revision() == 0;
+        let is_overtaken = in_force.is_some_and(|in_force| *in_force != signed.terms);
+        if self.has_store && is_first && is_overtaken {
+            return Err(contended());
+        }
+        Ok(())
     }
 
     async fn decide(

@@ -69,7 +69,7 @@ impl PayoutFacts for Gala {
 }
 
 pub fn mandates_for(kv: &Arc<LocalKv>, backend: Backend) -> Mandates {
-    Mandates { kv: kv.clone(), facts: Arc::new(Gala(backend)) }
+    Mandates { kv: kv.clone(), facts: Arc::new(Gala(backend)), has_store: false }
 }
 
 /// Returns the mandates of a cluster that pays through a wallet.

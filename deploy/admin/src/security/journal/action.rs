@@ -38,6 +38,7 @@ pub(super) fn describe(call: &str, request: &str) -> String {
         ("POST", ["invitations", "accept"]) => "accept an invitation".to_owned(),
         ("PUT", ["builds", _, "node-keys"]) => "send a build's keys".to_owned(),
         ("PUT", ["people"]) => person(&request),
+        ("POST", ["people", "recovery"]) => appointment(&request),
         ("PUT", ["builds", _, "roster"]) => "push a build".to_owned(),
         ("POST", ["builds", _, "holds"]) => "hold users' payments".to_owned(),
         ("POST", ["builds", _, "holds", "lift"]) => "lift holds".to_owned(),
@@ -141,6 +142,13 @@ fn person(request: &Value) -> String {
         (Some(name), _, Some(0)) => format!("revoke the token of {name}"),
         (Some(name), Some(role), Some(_)) => format!("add {name} as {role}"),
         _ => "change a person".to_owned(),
+    }
+}
+
+fn appointment(request: &Value) -> String {
+    match request["name"].as_str() {
+        Some(name) => format!("appoint {name} as treasurer"),
+        None => "appoint a treasurer".to_owned(),
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{ErrorKind, Result};
 use admin::security::invitations::ShowRequest;
 use axum::Json;
 use axum::body::Bytes;
@@ -45,15 +45,14 @@ impl Guard {
         let guard = Arc::clone(&self);
         let work = move |_: Call| async move {
             let accepted = invitations::accept(&*guard.kv, &request, guard.takes_two, now).await?;
-            // The person's next call comes at once, and to this node.
-            guard.known.lock().await.read_at = None;
+            guard.forget_people().await;
             Ok(Json(accepted).into_response())
         };
         // The first attempt has the entry. Repetitions must not fill the journal.
         let Some(invitation) = invitation else { return work(call).await };
+        // The invitation may be older than the store.
+        self.check_not_reserved(&invitation.name)?;
         let caller = Caller::new(invitation.name, invitation.role, head);
-        let acting =
-            async move { self.carry_out(caller, (None, String::new()), (call, Bytes::new()), work).await };
-        tokio::spawn(acting).await.context(ErrorKind::Other, "the command panicked; see the node's log")?
+        self.carry_out_proven(caller, String::new(), (call, Bytes::new()), work).await
     }
 }

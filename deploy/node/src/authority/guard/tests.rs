@@ -1,5 +1,6 @@
 //! A cluster whose people give commands: who may, who has to agree, and what the journal says.
 
+mod appointments;
 mod deeds;
 
 use access::records;
@@ -15,6 +16,7 @@ use world::UnixMs;
 use world::clock::ManualClock;
 use world::subject::NodeRole;
 
+use super::tokens::KNOWN_FOR;
 use super::*;
 use crate::authority::deeds::Worth;
 use crate::authority::invitations;
@@ -56,6 +58,7 @@ impl Scene {
             2,
             Builds::worth(worth),
             mandates(&kv),
+            None,
         );
         Scene { kv, clock, guard }
     }

@@ -293,3 +293,40 @@ async fn nothing_lapses_while_a_packet_can_be_opened() {
         assert_eq!(take(&mandates, PayoutStep::Lapse(SOME), over).await.is_ok(), may_lapse, "{state:?}");
     }
 }
+
+async fn begun_with_store() -> Mandates {
+    Mandates { has_store: true, ..upgraded(begun(Backend::File).await).await }
+}
+
+fn logged(step: PayoutStep) -> PayoutRequest {
+    PayoutRequest { is_logged: true, ..request(step) }
+}
+
+#[tokio::test]
+async fn a_machine_that_lacks_the_store_gets_no_grant_and_adopts_no_terms() {
+    let mandates = begun_with_store().await;
+    let more = release(terms(Backend::File).sign(&finance()), 200);
+    for step in [more, PayoutStep::Export(SOME), import(), PayoutStep::Lapse(SOME), revise(1), adopt(1)] {
+        let refusal = take(&mandates, step, NOW).await.expect_err("not logged");
+        assert_eq!(refusal.kind, ErrorKind::Refused);
+        assert!(refusal.message.contains("secrets/backup.key"), "{refusal}");
+    }
+    mandates.take(&logged(PayoutStep::Export(SOME)), ADA, NOW).await.expect("logged");
+}
+
+#[tokio::test]
+async fn a_machine_that_lacks_the_store_can_pause_resume_and_finish() {
+    let mandates = begun_with_store().await;
+    for step in [PayoutStep::Pause, PayoutStep::Resume, finish(Outcome::Done)] {
+        take(&mandates, step, NOW).await.expect("it needs no log");
+    }
+}
+
+#[tokio::test]
+async fn the_loser_of_a_race_for_the_first_terms_is_told_to_try_again() {
+    let mandates = begun_with_store().await;
+    let later = Terms { deadline_ms: DEADLINE.plus(DAY), ..terms(Backend::File) };
+    let late = logged(release(later.sign(&finance()), 100));
+    let refusal = mandates.take(&late, BOB, NOW).await.expect_err("ada was first");
+    assert_eq!(refusal.reason(), Some(&admin::error::Reason::Contended));
+}

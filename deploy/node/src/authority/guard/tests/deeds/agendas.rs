@@ -1,5 +1,7 @@
 //! One approval for several steps: what it covers, for whom, and for how long.
 
+mod following;
+
 use admin::money::payout::PayoutStep;
 use admin::security::details::FigureName;
 use payment::payout::mandate::{self, Rider, Terms};
