@@ -52,11 +52,15 @@ use ticket::file::FileError;
 use world::clock::Clock;
 use world::disk::Disk;
 
+use crate::records::RecordFolder;
+
 #[derive(Clone)]
 pub struct Sources {
     pub disk: Arc<dyn Disk>,
-    /// The build directory: signed manifest, ticket files, collected journals, `keys/build.key`, `keys/sign.pub`.
+    /// The build directory: signed manifest, ticket files, `keys/build.key`, `keys/sign.pub`.
     pub build_dir: PathBuf,
+    /// The build's payout log and collected journals.
+    pub records: RecordFolder,
     pub kv: Arc<dyn Kv>,
     pub queue: Arc<dyn Queue>,
     pub clock: Arc<dyn Clock>,

@@ -100,6 +100,7 @@ impl Scene {
         let progress = Observer::default();
         Sources {
             disk: Arc::new(RealDisk),
+            records: crate::records::RecordFolder::in_directory(Arc::new(RealDisk), &build_dir),
             build_dir,
             kv,
             queue,

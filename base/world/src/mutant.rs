@@ -194,6 +194,18 @@ mutants! {
     FailedExportCounts = "failed-export-counts",
     /// A lasting hold ends with its event.
     HoldEndsWithEvent = "hold-ends-with-event",
+    /// A step goes on although the backup store has not taken its entry.
+    StoreDownIgnored = "store-down-ignored",
+    /// A writer takes another writer's entry of the log for its own.
+    LogEntryOverwritten = "log-entry-overwritten",
+    /// Catching up does not book the logged opens that were not released.
+    OpensNotReplayed = "opens-not-replayed",
+    /// Catching up lets users open the tickets of an event that was refunded.
+    RefundedEventReopens = "refunded-event-reopens",
+    /// Money is released although no snapshot in the store has its event.
+    ReleaseWithoutSnapshot = "release-without-snapshot",
+    /// The backup store gets no holds from the cluster.
+    HoldsNotLogged = "holds-not-logged",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

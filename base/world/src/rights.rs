@@ -166,6 +166,11 @@ const ROWS: &[Row] = &[
     row(Admin, Unrecorded(Support), "GET", &["/v1/builds/*/holds/*"]),
     row(Admin, Command(Operator), "POST", &["/v1/builds/*/holds"]),
     row(Admin, Command(Treasurer), "POST", &["/v1/builds/*/holds/lift"]),
+    // What has stopped silently, and the signs of life by which the nodes know.
+    row(Admin, Unrecorded(Marketing), "GET", &["/v1/watch"]),
+    row(Admin, Unrecorded(Treasurer), "POST", &["/v1/watch/*"]),
+    // The recovery key's signature is the proof. The guard journals the appointment.
+    row(Admin, Anybody, "POST", &["/v1/people/recovery"]),
     // Catching up after a restore. Once payouts have begun, each of these also needs the caller's grant.
     row(Admin, Command(Operator), "POST", &["/v1/builds/*/catch-up"]),
     row(Admin, Unrecorded(Treasurer), "POST", &["/v1/builds/*/catch-up/opens", "/v1/builds/*/catch-up/orders"]),

@@ -102,10 +102,10 @@ pub async fn write(
 }
 
 fn add_journals(sources: &Sources, table: &mut TableWriter) -> io::Result<()> {
-    let chunks = stored_chunks(&*sources.disk, &sources.build_dir)?;
+    let chunks = stored_chunks(&*sources.disk, sources.records.path())?;
     let by_text: BTreeMap<String, _> = chunks.into_iter().map(|name| (name.to_string(), name)).collect();
     for (text, name) in by_text {
-        let chunk = sources.disk.read(&name.path_in(&sources.build_dir))?;
+        let chunk = sources.disk.read(&name.path_in(sources.records.path()))?;
         table.add([&[JOURNALS], text.as_bytes()].concat(), &chunk)?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The payout log: the build directory's own record of releases, exports, imports, lapses and holds.
+//! The payout log: a build's record of releases, exports, imports, lapses and holds, outside the cluster.
 //! A restored cluster catches up from it.
 //!
 //! ```text
@@ -13,10 +13,13 @@
 //! Each purse, row and login follows its length, of 4 bytes. Files never change and are named by their content, so
 //! the logs of two directories merge by copying.
 //!
-//! Invariant: a release is on this disk before it is in the books, and an order before it is in a bank's file.
+//! Invariant: a release is in the log before it is in the books, and an order before it is in a bank's file.
+
+mod opens;
+mod sweeps;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
@@ -24,32 +27,31 @@ use ticket::digest::Digest;
 use ticket::id::PacketId;
 use ticket::money::Fen;
 use ticket::user::Login;
-use world::blocking::off_the_scheduler;
 use world::disk::Disk;
 
+pub use self::opens::OpenLog;
+pub use self::sweeps::SweptReviews;
 use super::purse::hold::Review;
 use super::purse::{Purse, Release};
+pub use crate::records::LogError;
+use crate::records::{Change, RecordFolder};
 use crate::row::Row;
 
 pub const FORMAT: u8 = 3;
 const REVIEWS_FORMAT: u8 = 2;
 const FIRST_FORMAT: u8 = 1;
-const FOLDER: &str = "payouts";
+pub const FOLDER: &str = "payouts";
 const SUFFIX: &str = ".hbp";
+/// The suffixes of all files in the folder that are named by their content.
+const SUFFIXES: [&str; 3] = [SUFFIX, opens::SUFFIX, sweeps::SUFFIX];
+
+const FILES_PER_WRITE: usize = 64;
 
 const RELEASE: u8 = 1;
 const PURSES: u8 = 2;
 const REFUND: u8 = 3;
 const REVIEWS: u8 = 4;
 const LASTING: u8 = 5;
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LogError {
-    #[error("cannot write {}: {why}; the build directory must be writable and have free space", .path.display())]
-    Unwritable { path: PathBuf, why: String },
-    #[error("cannot read {}: {why}; copy it back from a backup of the build directory", .path.display())]
-    Unreadable { path: PathBuf, why: String },
-}
 
 /// A signed purse, and the rows that were new to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,30 +88,39 @@ pub struct Reviews {
 
 #[derive(Clone)]
 pub struct PayoutLog {
-    disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    records: RecordFolder,
+}
+
+/// Returns true for the name of a file of the log.
+pub fn is_log_file(name: &str) -> bool {
+    SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
 impl PayoutLog {
+    /// Returns the log that lies in a build directory.
     pub fn new(disk: Arc<dyn Disk>, build_dir: &Path) -> PayoutLog {
-        PayoutLog { disk, folder: build_dir.join(FOLDER) }
+        PayoutLog::of(RecordFolder::in_directory(disk, build_dir))
+    }
+
+    pub fn of(records: RecordFolder) -> PayoutLog {
+        PayoutLog { records }
     }
 
     /// Records the orders and the lapsed money of purses that were read from the books.
-    pub fn keep_purses(&self, purses: &[Purse]) -> Result<(), LogError> {
+    pub async fn keep_purses(&self, purses: &[Purse]) -> Result<(), LogError> {
         if purses.is_empty() {
             return Ok(());
         }
-        self.keep(&Entry::Purses(purses.to_vec()))
+        self.keep(&Entry::Purses(purses.to_vec())).await
     }
 
-    pub fn keep_refund(&self) -> Result<(), LogError> {
-        self.keep(&Entry::Refund)
+    pub async fn keep_refund(&self) -> Result<(), LogError> {
+        self.keep(&Entry::Refund).await
     }
 
     /// Records a review that the books have stored for these users.
-    pub fn keep_reviews(&self, reviews: Reviews) -> Result<(), LogError> {
-        self.keep(&Entry::Reviews(reviews))
+    pub async fn keep_reviews(&self, reviews: Reviews) -> Result<(), LogError> {
+        self.keep(&Entry::Reviews(reviews)).await
     }
 
     /// Returns the recorded reviews with their users, in no particular order. It reads one file at a time.
@@ -121,59 +132,66 @@ impl PayoutLog {
         }))
     }
 
-    pub(crate) fn keep(&self, entry: &Entry) -> Result<(), LogError> {
+    pub(crate) async fn keep(&self, entry: &Entry) -> Result<(), LogError> {
         let before = match entry {
             Entry::Release { before, .. } => before.get(),
             Entry::Purses(_) | Entry::Refund | Entry::Reviews(..) => 0,
         };
-        let bytes = entry.encode();
-        self.publish(&format!("{before:020}-{}{SUFFIX}", Digest::of(&bytes)), &bytes)
+        self.records.write(Vec::from_iter(self.new_file(before, SUFFIX, entry.encode()))).await
+    }
+
+    /// Names a file by its content. Returns `None` if the log has it.
+    fn new_file(&self, order: u64, suffix: &str, bytes: Vec<u8>) -> Option<Change> {
+        let name = format!("{FOLDER}/{order:020}-{}{suffix}", Digest::of(&bytes));
+        let is_kept = self.records.read_file(&name).is_ok_and(|kept| kept == bytes);
+        (!is_kept).then_some(Change::File { name, bytes })
     }
 
     /// Copies the files of another directory's log that this one lacks.
-    pub fn merge(&self, other: &PayoutLog) -> Result<(), LogError> {
-        for name in other.names()? {
-            if !self.disk.exists(&self.folder.join(&name)) {
-                self.publish(&name, &other.verified(&name)?)?;
+    pub async fn merge(&self, other: &PayoutLog) -> Result<(), LogError> {
+        let mut names = other.records.list(FOLDER)?;
+        names.retain(|name| is_log_file(name) && !self.records.has_file(&format!("{FOLDER}/{name}")));
+        for some in names.chunks(FILES_PER_WRITE) {
+            let mut files = Vec::new();
+            for name in some {
+                files.push(Change::File { name: format!("{FOLDER}/{name}"), bytes: other.verified(name)? });
             }
+            self.records.write(files).await?;
         }
         Ok(())
     }
 
-    /// Returns the names of all files. Releases are in the order in which they were made.
+    /// Returns the names of all entries. Releases are in the order in which they were made.
     pub(crate) fn names(&self) -> Result<Vec<String>, LogError> {
-        if !self.disk.exists(&self.folder) {
-            return Ok(Vec::new());
-        }
-        let mut names = self.disk.list(&self.folder).map_err(|error| self.unreadable("", error))?;
-        names.retain(|name| name.ends_with(SUFFIX));
+        self.names_with(SUFFIX)
+    }
+
+    fn names_with(&self, suffix: &str) -> Result<Vec<String>, LogError> {
+        let mut names = self.records.list(FOLDER)?;
+        names.retain(|name| name.ends_with(suffix));
         Ok(names)
     }
 
     pub(crate) fn read(&self, name: &str) -> Result<Entry, LogError> {
-        let entry = Entry::decode(&self.verified(name)?);
-        entry.ok_or_else(|| self.unreadable(name, "this version of hongbao does not know its format"))
+        self.decoded(name, Entry::decode)
+    }
+
+    fn decoded<T>(&self, name: &str, decode: fn(&[u8]) -> Option<T>) -> Result<T, LogError> {
+        let content = decode(&self.verified(name)?);
+        content.ok_or_else(|| self.unreadable(name, "this version of hongbao does not know its format"))
     }
 
     fn verified(&self, name: &str) -> Result<Vec<u8>, LogError> {
-        let bytes = self.disk.read(&self.folder.join(name)).map_err(|error| self.unreadable(name, error))?;
-        if !name.ends_with(&format!("-{}{SUFFIX}", Digest::of(&bytes))) {
+        let bytes = self.records.read_file(&format!("{FOLDER}/{name}"))?;
+        let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+        if !stem.ends_with(&format!("-{}", Digest::of(&bytes))) {
             return Err(self.unreadable(name, "it is damaged"));
         }
         Ok(bytes)
     }
 
     pub(crate) fn unreadable(&self, name: &str, why: impl fmt::Display) -> LogError {
-        LogError::Unreadable { path: self.folder.join(name), why: why.to_string() }
-    }
-
-    fn publish(&self, name: &str, bytes: &[u8]) -> Result<(), LogError> {
-        let path = self.folder.join(name);
-        let attempt =
-            || self.disk.create_dir_all(&self.folder).and_then(|()| self.disk.publish(&path, bytes));
-        // The first attempt fails if another command writes the same entry at the same moment.
-        let published = off_the_scheduler(|| attempt().or_else(|_| attempt()));
-        published.map_err(|error| LogError::Unwritable { path, why: error.to_string() })
+        LogError::Unreadable { path: self.records.path().join(FOLDER).join(name), why: why.to_string() }
     }
 }
 
@@ -231,10 +249,7 @@ impl Addition {
     fn write(&self, bytes: &mut Vec<u8>) {
         put_part(bytes, &Purse::new(self.release.clone()).encode());
         bytes.put_u16(u16::try_from(self.rows.len()).expect("a purse has at most CREDITS_MAX packets"));
-        for row in &self.rows {
-            bytes.put_slice(&row.packet.to_bytes());
-            put_part(bytes, &row.encode());
-        }
+        self.rows.iter().for_each(|row| put_row(bytes, row));
     }
 
     fn read(bytes: &mut &[u8]) -> Option<Addition> {
@@ -259,6 +274,11 @@ fn read_purse(bytes: &mut &[u8]) -> Option<Purse> {
 
 fn read_login(bytes: &mut &[u8]) -> Option<Login> {
     str::from_utf8(get_part(bytes)?).ok()?.parse().ok()
+}
+
+fn put_row(bytes: &mut Vec<u8>, row: &Row) {
+    bytes.put_slice(&row.packet.to_bytes());
+    put_part(bytes, &row.encode());
 }
 
 fn read_row(bytes: &mut &[u8]) -> Option<Row> {
@@ -322,15 +342,15 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_damaged_file_is_named_and_not_merged() {
+    #[tokio::test]
+    async fn a_damaged_file_is_named_and_not_merged() {
         let home = tempfile::tempdir().expect("a directory");
         let [own, other] =
             ["own", "other"].map(|dir| PayoutLog::new(Arc::new(RealDisk), &home.path().join(dir)));
-        other.keep_refund().expect("written");
+        other.keep_refund().await.expect("written");
         let name = other.names().expect("listed").remove(0);
-        std::fs::write(other.folder.join(&name), [FORMAT, PURSES]).expect("altered");
-        let error = own.merge(&other).expect_err("damaged").to_string();
+        std::fs::write(other.records.path().join(FOLDER).join(&name), [FORMAT, PURSES]).expect("altered");
+        let error = own.merge(&other).await.expect_err("damaged").to_string();
         assert!(error.contains(&name), "{error}");
         assert_eq!(own.names(), Ok(Vec::new()));
     }

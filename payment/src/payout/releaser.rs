@@ -102,9 +102,9 @@ impl Releaser {
     }
 
     /// Moves the log, if there is one, to the directory of another edition.
-    pub fn move_log(&mut self, next: PayoutLog) -> Result<(), LogError> {
+    pub async fn move_log(&mut self, next: PayoutLog) -> Result<(), LogError> {
         if let Some(log) = &mut self.log {
-            next.merge(log)?;
+            next.merge(log).await?;
             *log = next;
         }
         Ok(())
@@ -163,7 +163,7 @@ impl Releaser {
             if let Some(log) = &self.log {
                 keep_holds(kv, log, &prepared.additions).await?;
                 let additions = prepared.additions.clone();
-                log.keep(&Entry::Release { before: released, ceiling: self.ceiling, additions })?;
+                log.keep(&Entry::Release { before: released, ceiling: self.ceiling, additions }).await?;
             }
         }
         Ok(prepared)
@@ -230,7 +230,7 @@ async fn keep_holds(kv: &dyn Kv, log: &PayoutLog, additions: &[Addition]) -> Res
         }
     }
     for (hold, users) in held {
-        log.keep_reviews(Reviews { review: Review::Held(hold), users, is_lasting: false })?;
+        log.keep_reviews(Reviews { review: Review::Held(hold), users, is_lasting: false }).await?;
     }
     Ok(())
 }

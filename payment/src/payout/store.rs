@@ -80,16 +80,21 @@ pub async fn reviews(kv: &dyn Kv, ids: &[PurseId]) -> Result<Vec<Option<Review>>
 
 /// Returns the purses of all users who are held in a build, also of those to whom nothing is released.
 pub async fn held(kv: &dyn Kv, build: BuildId) -> Result<Vec<PurseId>, StoreError> {
+    let reviews = all_reviews(kv, build).await?.into_iter();
+    Ok(reviews.filter_map(|(id, review)| review.hold().map(|_| id)).collect())
+}
+
+/// Reads every hold and lifted hold of a build.
+pub async fn all_reviews(kv: &dyn Kv, build: BuildId) -> Result<Vec<(PurseId, Review)>, StoreError> {
     let mut walk = Walk::new(kv, keyspace::of_build(HOLDS, build.tag()));
-    let mut held = Vec::new();
+    let mut reviews = Vec::new();
     while let Some(pairs) = walk.next().await? {
         for (key, value) in pairs {
             let read = key.strip_prefix(HOLDS).and_then(PurseId::from_bytes).zip(Review::decode(&value));
-            let (id, review) = read.ok_or_else(|| StoreError::Unreadable("a user's hold".to_owned()))?;
-            held.extend(review.hold().map(|_| id));
+            reviews.push(read.ok_or_else(|| StoreError::Unreadable("a user's hold".to_owned()))?);
         }
     }
-    Ok(held)
+    Ok(reviews)
 }
 
 /// Adds up the sums of all groups. Each group's sums are of one moment, so the result is balanced.

@@ -107,6 +107,10 @@ pub struct Follower {
     credited: Tally,
     released: Tally,
     ignored_chunks: u64,
+    /// True if it only confirms opens, and neither credits nor releases them.
+    only_confirms: bool,
+    /// Rows that it has confirmed and not released, since the caller last took them.
+    unreleased: Vec<Row>,
 }
 
 impl Follower {
@@ -134,6 +138,8 @@ impl Follower {
             credited: Tally::default(),
             released: Tally::default(),
             ignored_chunks: 0,
+            only_confirms: false,
+            unreleased: Vec::new(),
         })
     }
 
@@ -141,6 +147,17 @@ impl Follower {
     #[must_use]
     pub fn with_delay(self, length: Duration) -> Follower {
         Follower { delay: Delay::new(length), ..self }
+    }
+
+    /// Has it write nothing to the books. [`Follower::take_unreleased`] then returns every confirmed row.
+    #[must_use]
+    pub fn only_confirming(self) -> Follower {
+        Follower { only_confirms: true, ..self }
+    }
+
+    /// Returns the rows that were confirmed since the last call, and that wait for their release.
+    pub fn take_unreleased(&mut self) -> Vec<Row> {
+        std::mem::take(&mut self.unreleased)
     }
 
     /// Changes that time. A packet that waits is judged by the new one when its old one is over.
@@ -163,8 +180,8 @@ impl Follower {
     }
 
     /// Keeps the payout log in the directory of the adopted edition.
-    pub fn move_log(&mut self, next: PayoutLog) -> Result<(), LogError> {
-        self.releaser.move_log(next)
+    pub async fn move_log(&mut self, next: PayoutLog) -> Result<(), LogError> {
+        self.releaser.move_log(next).await
     }
 
     /// Tells the follower of chunks in the build directory. Each must be told only once. The last are read
@@ -312,7 +329,7 @@ impl Follower {
         };
         let credited = total(AccountKind::Payable);
         let confirmed = self.known.confirmed.fen.get();
-        if credited < confirmed {
+        if credited < confirmed && !self.only_confirms {
             return Err(FollowError::Rewound {
                 credited: Fen::new(credited),
                 confirmed: Fen::new(confirmed),

@@ -124,7 +124,7 @@ pub(super) struct Journals<'a> {
 impl<'a> Journals<'a> {
     pub async fn open(sources: &'a Sources, manifest: &'a Manifest) -> Result<Journals<'a>, ReconcileError> {
         let keys = trusted_issuers(sources, manifest.build).await?;
-        let held = stored_chunks(&*sources.disk, &sources.build_dir);
+        let held = stored_chunks(&*sources.disk, sources.records.path());
         let chunks = held.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot list the journals in the build directory");
             BTreeSet::new()
@@ -174,7 +174,7 @@ impl<'a> Journals<'a> {
     }
 
     fn read(&mut self, name: ChunkName) -> Vec<JournalEntry> {
-        let Sources { disk, build_dir, is_for_release, .. } = self.sources;
+        let Sources { disk, records, is_for_release, .. } = self.sources;
         // `trusted_issuers` has warned once for the whole journal, and fetching it again would not help.
         if *is_for_release && !self.keys.contains_key(&name.issuer) {
             self.missing.insert(name.issuer);
@@ -182,7 +182,7 @@ impl<'a> Journals<'a> {
         }
         let read = || {
             let key = self.keys.get(&name.issuer).ok_or("the process that wrote it has no trusted key")?;
-            let bytes = disk.read(&name.path_in(build_dir)).map_err(|error| error.to_string())?;
+            let bytes = disk.read(&name.path_in(records.path())).map_err(|error| error.to_string())?;
             open_chunk(self.manifest.build, name, &bytes, key).map_err(|error| error.to_string())
         };
         read().unwrap_or_else(|error: String| {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   payout log   released packets  --> opened again through the queue, credited, released
+//!                other opens       --> opened again through the queue
 //!                orders and lapses --> their purses
 //!   back end     payments          --> their purses
 //!   journals     won packets       --> released if a payment shows that they had been; otherwise listed as lost

@@ -61,7 +61,7 @@ impl Folder {
     pub fn of(sources: &Sources) -> Folder {
         let disk = Arc::clone(&sources.disk);
         let clock = Arc::clone(&sources.clock);
-        Folder { disk, clock, path: sources.build_dir.join(FOLDER) }
+        Folder { disk, clock, path: sources.records.path().join(FOLDER) }
     }
 
     /// Returns a name that no other file has had. Names sort by age.

@@ -17,7 +17,7 @@ impl MandatedPurses<'_> {
         while let Some(mut page) = purses.next_page().await? {
             page.retain(|purse| is_touched(purse) && self.is_genuine(purse));
             if !page.is_empty()
-                && let Err(error) = log.keep_purses(&page)
+                && let Err(error) = log.keep_purses(&page).await
             {
                 return Ok(Err(error));
             }

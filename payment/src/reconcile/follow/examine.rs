@@ -48,9 +48,14 @@ impl Follower {
         for row in rows {
             match self.known.judge(&row, planned.get(&Spot::of(&row)), &keys) {
                 Verdict::Done => {}
+                Verdict::Confirmed if self.only_confirms => {
+                    self.known.finish(&row);
+                    self.unreleased.push(row);
+                }
                 Verdict::Confirmed => {
                     if self.delay.defer(&row, self.sources.clock.now()) {
                         self.known.set_aside(&row, Aside::Delayed);
+                        self.unreleased.push(row);
                     } else {
                         confirmed.push(row);
                     }
@@ -62,6 +67,9 @@ impl Follower {
             }
         }
         confirmed.extend(self.explain(&unjournalled, event.as_ref(), &keys).await?);
+        if self.only_confirms {
+            return Ok(());
+        }
         self.release_within_ceiling(confirmed).await
     }
 

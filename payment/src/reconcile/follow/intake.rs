@@ -59,7 +59,7 @@ impl Follower {
 
     fn read_chunk(&self, name: ChunkName) -> Result<Vec<JournalEntry>, String> {
         let key = self.issuers.get(&name.issuer).ok_or("its process has no endorsed key")?;
-        let bytes = self.sources.disk.read(&name.path_in(&self.sources.build_dir));
+        let bytes = self.sources.disk.read(&name.path_in(self.sources.records.path()));
         let bytes = bytes.map_err(|error| error.to_string())?;
         open_chunk(self.records.manifest().build, name, &bytes, key).map_err(|error| error.to_string())
     }

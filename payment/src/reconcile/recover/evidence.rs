@@ -3,10 +3,9 @@
 //! Invariant: nothing is written. A logged row counts only if a purse with finance's signature lists it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use kvsvr::api::Kv;
-use ticket::id::{FileNo, SlotNo};
+use ticket::id::SlotNo;
 use ticket::journal::{ChunkName, read_chunk, stored_chunks};
 use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
@@ -20,6 +19,7 @@ use crate::payout::id::PurseId;
 use crate::payout::log::{Addition, Entry, PayoutLog};
 use crate::payout::purse::{Credit, NoteKind, Purse};
 use crate::payout::store::{self, Purses};
+use crate::places::Places;
 use crate::reconcile::journals::trusted_issuers;
 use crate::reconcile::{Sources, Stage};
 use crate::row::{Row, RowState};
@@ -50,6 +50,8 @@ pub struct LogSurvey {
     /// True if a payer has found that the back end disagrees with a purse.
     pub has_stopped_purse: bool,
     pub has_refund: bool,
+    /// The logged opens that were not released, and that the books lack.
+    pub lost_opens: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,24 +79,9 @@ pub struct Evidence<'a> {
     signer: VerifyingKey,
 }
 
-/// A set of places in the ticket files, at a bit each.
-#[derive(Default)]
-struct Places(BTreeMap<(FileNo, u32), u64>);
-
-impl Places {
-    /// Adds a row's place, and returns true if it is new.
-    fn insert(&mut self, row: &Row) -> bool {
-        let word = self.0.entry((row.file, row.index / u64::BITS)).or_default();
-        let bit = 1_u64 << (row.index % u64::BITS);
-        let is_new = *word & bit == 0;
-        *word |= bit;
-        is_new
-    }
-}
-
 impl<'a> Evidence<'a> {
     pub fn open(sources: &'a Sources, signer: VerifyingKey) -> Result<Evidence<'a>, RecoverError> {
-        let log = PayoutLog::new(Arc::clone(&sources.disk), &sources.build_dir);
+        let log = PayoutLog::of(sources.records.clone());
         Ok(Evidence { sources, log, records: Records::open(sources)?, signer })
     }
 
@@ -133,6 +120,14 @@ impl<'a> Evidence<'a> {
                 Entry::Reviews(..) => {}
             }
         }
+        for rows in self.log.opens()? {
+            let rows = rows?;
+            let stored = stored_rows(self.kv(), &rows).await?;
+            for (row, _) in rows.iter().zip(stored).filter(|(_, stored)| stored.is_none()) {
+                survey.lost_opens += u64::from(missing.insert(row));
+                survey.slots.insert(row.slot);
+            }
+        }
         let released = in_books.get().saturating_add(survey.missing.fen.get());
         survey.unlogged = Fen::new(released.saturating_sub(survey.logged.fen.get()).max(gap_max));
         let mut purses = Purses::new(self.kv(), self.records.manifest().build);
@@ -163,6 +158,16 @@ impl<'a> Evidence<'a> {
             }
         }
         Ok(purses)
+    }
+
+    /// Returns the logged opens that were not released at once.
+    pub fn logged_opens(&self) -> Result<Vec<Row>, RecoverError> {
+        let mut seen = Places::default();
+        let mut opens = Vec::new();
+        for rows in self.log.opens()? {
+            opens.extend(rows?.into_iter().filter(|row| seen.insert(row)));
+        }
+        Ok(opens)
     }
 
     /// Returns the rows of one file of the log that their users' purses lack.
@@ -206,7 +211,7 @@ impl<'a> Evidence<'a> {
         let sources = self.sources;
         let build = self.records.manifest().build;
         let keys = trusted_issuers(sources, build).await?;
-        let names = stored_chunks(&*sources.disk, &sources.build_dir);
+        let names = stored_chunks(&*sources.disk, sources.records.path());
         let names = names.map_err(|error| RecoverError::Damaged(format!("listing the journals: {error}")))?;
         for (done, name) in (1..).zip(&names) {
             let key = keys.get(&name.issuer);
@@ -235,7 +240,7 @@ impl<'a> Evidence<'a> {
     /// Returns a row for each planned packet in a chunk; none if the chunk is damaged, which reconcile reports.
     fn issued(&mut self, name: ChunkName, key: Option<&VerifyingKey>) -> Result<Vec<Row>, RecoverError> {
         let build = self.records.manifest().build;
-        let bytes = self.sources.disk.read(&name.path_in(&self.sources.build_dir)).unwrap_or_default();
+        let bytes = self.sources.disk.read(&name.path_in(self.sources.records.path())).unwrap_or_default();
         let mut entries = read_chunk(build, name, &bytes, key).unwrap_or_else(|error| {
             tracing::warn!(%error, "ignoring a journal chunk; its winners are missing from the account");
             Vec::new()

@@ -15,6 +15,7 @@ use ticket::id::{BuildId, FileNo};
 use ticket::keys::ProofMaster;
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
+use world::mutant::{Mutant, armed};
 
 use super::error::RecoverError;
 use super::evidence::{Evidence, accepted_as, stored_rows};
@@ -29,6 +30,30 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const LOOKS_MAX: u32 = 300;
 /// Rejected openings of one packet and user after which no further one is made.
 const REJECTIONS_MAX: u32 = 8;
+
+const OPENS_PER_BATCH: usize = 16_384;
+
+impl Evidence<'_> {
+    /// Books the logged opens that the books lack, as pending packets. Returns their number.
+    pub async fn book_opens(&mut self, nodes: &dyn Nodes) -> Result<u64, RecoverError> {
+        if armed(Mutant::OpensNotReplayed) {
+            return Ok(0);
+        }
+        // Finance has signed nothing for them, so a revoked key simply voids them.
+        let reopener = Reopener::new(self, nodes, true)?;
+        let log = self.log.clone();
+        let mut files = log.opens()?.peekable();
+        let mut booked = 0;
+        let mut rows = Vec::new();
+        while let Some(some) = files.next() {
+            rows.extend(some?);
+            if rows.len() >= OPENS_PER_BATCH || files.peek().is_none() {
+                booked += reopener.open(self, std::mem::take(&mut rows)).await?;
+            }
+        }
+        Ok(booked)
+    }
+}
 
 pub(super) struct Reopener<'a> {
     nodes: &'a dyn Nodes,
@@ -49,16 +74,12 @@ impl<'a> Reopener<'a> {
         Ok(Reopener { nodes, proofs: Proofs::new(master, &manifest.event, manifest.build), skips_revoked })
     }
 
-    /// Credits these packets, and returns their rows. Those that the books reject are left out.
-    pub async fn credit(
-        &self,
-        evidence: &mut Evidence<'_>,
-        mut rows: Vec<Row>,
-    ) -> Result<Vec<Row>, RecoverError> {
+    /// Has these packets opened again, unless the books have them. Returns the number of those that they lacked.
+    async fn open(&self, evidence: &mut Evidence<'_>, mut rows: Vec<Row>) -> Result<u64, RecoverError> {
         let kv = evidence.kv();
         rows.sort_by_key(|row| (row.file, row.index));
         rows.dedup_by_key(|row| row.packet);
-        let mut lost = without_rows(kv, rows.clone()).await?;
+        let mut lost = without_rows(kv, rows).await?;
         let keys = current_keys(kv, evidence.records.manifest().build).await?;
         let revoked = lost.iter().find(|row| keys.check(row.key).is_err()).map(|row| row.key);
         if let Some(key) = revoked.filter(|_| !self.skips_revoked) {
@@ -70,7 +91,21 @@ impl<'a> Reopener<'a> {
             self.prove(kv, &mut openings).await?;
             self.nodes.enqueue(&openings).await.map_err(RecoverError::Nodes)?;
         }
+        let count = lost.len() as u64;
         await_rows(kv, lost).await?;
+        Ok(count)
+    }
+
+    /// Credits these packets, and returns their rows. Those that the books reject are left out.
+    pub async fn credit(
+        &self,
+        evidence: &mut Evidence<'_>,
+        mut rows: Vec<Row>,
+    ) -> Result<Vec<Row>, RecoverError> {
+        let kv = evidence.kv();
+        rows.sort_by_key(|row| (row.file, row.index));
+        rows.dedup_by_key(|row| row.packet);
+        self.open(evidence, rows.clone()).await?;
 
         let stored = stored_rows(kv, &rows).await?;
         let rows: Vec<Row> =

@@ -48,6 +48,8 @@ pub struct ReplayParts<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     pub released: Tally,
+    /// The number of opens that were booked again, and are not released.
+    pub opens: u64,
     /// Users whose orders exceed every packet that is known of them, with the difference. Nothing of it is booked.
     pub unexplained: BTreeMap<Login, Fen>,
     /// True if the back end has to be asked again about some users.
@@ -79,6 +81,7 @@ impl<'r, 'a> Replay<'r, 'a> {
             let mut replay =
                 Replay { evidence, parts, reopener, build, name_key, wins: BTreeMap::new(), recovered };
             let of_purses = replay.releases().await?;
+            replay.recovered.opens = replay.evidence.book_opens(parts.nodes).await?;
             replay.gather_wins().await?;
             if !armed(Mutant::OrdersNotReplayed) {
                 replay.orders(of_purses).await?;
@@ -246,7 +249,7 @@ impl<'r, 'a> Replay<'r, 'a> {
             logged.extend(is_treasurers.then(|| history.clone()));
             commands.push(PurseCommand::Recover(Box::new(history)));
         }
-        self.evidence.log.keep_purses(&logged)?;
+        self.evidence.log.keep_purses(&logged).await?;
         let answers = store::execute(self.evidence.kv(), &commands).await;
         answers.into_iter().find_map(Result::err).map_or(Ok(()), |error| Err(error.into()))
     }

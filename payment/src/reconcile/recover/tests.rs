@@ -210,7 +210,7 @@ async fn exported_orders_and_lapses_come_back_from_the_log() {
     let exported = Purse { orders: vec![order], ..purse(&fixture.lost, 1).await.expect("a purse") };
     let lapsed =
         Purse { lapsed: fixture.worth(&[SECOND]), ..purse(&fixture.lost, 2).await.expect("a purse") };
-    fixture.log().keep_purses(&[exported, lapsed]).expect("logged");
+    fixture.log().keep_purses(&[exported, lapsed]).await.expect("logged");
     fixture.catch_up().await.expect("caught up");
     assert_eq!(fixture.purse(1).await.orders, [order]);
     assert_eq!(fixture.purse(2).await.lapsed, fixture.worth(&[SECOND]));
@@ -271,7 +271,7 @@ async fn a_log_shows_that_another_directory_has_released_before_it() {
     release(&fixture.lost, &fixture.releaser().keeping(other.clone()), &[(1, FIRST)]).await;
     release(&fixture.lost, &fixture.releaser().keeping(fixture.log()), &[(2, SECOND)]).await;
     assert_eq!(fixture.survey().await.expect("readable").unlogged, fixture.worth(&[FIRST]));
-    fixture.log().merge(&other).expect("merged");
+    fixture.log().merge(&other).await.expect("merged");
     assert_eq!(fixture.survey().await.expect("readable").unlogged, Fen::ZERO);
 }
 
