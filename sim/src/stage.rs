@@ -217,6 +217,7 @@ pub(crate) fn cluster(knobs: &Knobs, nodes: &[NodeId], session_key: &SigningKey)
         payout: Some(payout_settings(knobs.payouts.limits)),
         nodes: nodes.iter().map(node).collect(),
         office: None,
+        backup: None,
         skipped: Vec::new(),
     }
 }

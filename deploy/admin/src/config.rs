@@ -3,6 +3,7 @@
 //! Invariant: unknown keys are errors. An invalid value is refused before anything starts, and the error
 //! names the key, the value and the fix. The file holds no secrets, only paths to them.
 
+mod backup;
 pub mod edit;
 pub mod former;
 mod groups;
@@ -24,6 +25,7 @@ use world::net::{HttpVersion, IDLE_TIMEOUT_MS, Net, Network, TcpNet, Tls, TlsNet
 use world::subject::{NodeRole, is_name};
 use world::{GroupId, NodeId, ZoneId, wrap};
 
+pub use self::backup::{BUCKET_KEYS_FILE, Backup, Location};
 pub use self::groups::{
     CONTROL_GROUP, DATA_GROUPS_MAX, GroupList, PARTITIONS_MAX, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name,
 };
@@ -39,6 +41,8 @@ pub const CACHE_MB_MIN: u64 = 8;
 pub const CACHE_MB_MAX: u64 = 1 << 22;
 /// File name, without extension, of the certificate and key of the person who runs commands on a machine.
 pub const PERSON: &str = "person";
+/// The name in the treasury's certificate, and of its files.
+pub const TREASURY: &str = "treasury";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -77,6 +81,9 @@ pub struct Cluster {
     /// The page for people without a shell. Without it, no node serves one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub office: Option<Office>,
+    /// The store for the log and the backups. Without it, build directories keep the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
     #[serde(rename = "node")]
     pub nodes: Vec<Node>,
     /// Written by `hongbao kv log skip`. An entry must stay once a node has started with it.
@@ -212,6 +219,7 @@ impl Cluster {
         for file in cluster.payout_files_mut() {
             *file = folder.join(&*file);
         }
+        cluster.backup.iter_mut().for_each(|backup| backup.resolve(folder));
         cluster.validate().context(ErrorKind::Invalid, path.display())?;
         Ok(cluster)
     }
@@ -231,6 +239,7 @@ impl Cluster {
         self.raft.validate()?;
         self.check_keys()?;
         self.check_office()?;
+        self.backup.iter().try_for_each(Backup::validate)?;
         if self.disk_mark().is_empty() || self.disk_mark().len() > 128 {
             return Err(
                 "the cluster's id, or its name if it has no id, must be 1 to 128 bytes long".to_owned()
@@ -316,6 +325,7 @@ impl Cluster {
         let mut same =
             Cluster { tls_dir: None, admin_token_file: None, history_key_file: None, ..self.clone() };
         same.office = None;
+        same.backup = self.backup.as_ref().map(Backup::shared);
         same.nodes.iter_mut().for_each(|node| *node = node.shared());
         same.payout.iter_mut().for_each(|payout| payout.ca_file = None);
         same.payout_files_mut().into_iter().for_each(PathBuf::clear);

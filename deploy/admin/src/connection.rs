@@ -5,7 +5,7 @@
 pub mod votes;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use http::Method;
 use parking_lot::Mutex;
+use payment::records::{LogError, StoreFault};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -30,6 +31,7 @@ use world::subject::NodeRole;
 
 use crate::advice::Command;
 use crate::api::{EventReport, NodeReport};
+use crate::backup::Store;
 use crate::config::{Cluster, Node};
 use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::http::{HttpClient, admin_bytes, admin_call, admin_download, client_of, json_body};
@@ -62,6 +64,8 @@ pub struct Connected {
     /// Nodes that the cluster has named, and not the caller's file. One operator can add a node with any role,
     /// so these get no token and do not answer for the cluster.
     learned: BTreeSet<NodeId>,
+    /// The backup store once it was asked for, or the reason why this machine cannot use it.
+    store: Arc<OnceLock<Result<Arc<Store>, LogError>>>,
 }
 
 impl Connected {
@@ -78,6 +82,7 @@ impl Connected {
             query: String::new(),
             silent: Mutex::default(),
             learned: BTreeSet::new(),
+            store: Arc::default(),
         }
     }
 
@@ -92,7 +97,24 @@ impl Connected {
             query: self.query.clone(),
             silent: Mutex::new(self.silent.lock().clone()),
             learned,
+            store: Arc::clone(&self.store),
         }
+    }
+
+    /// Uses this store, in place of the one that `cluster.toml` names.
+    #[must_use]
+    pub fn with_store(self, store: Arc<Store>) -> Connected {
+        Connected { store: Arc::new(OnceLock::from(Ok(store))), ..self }
+    }
+
+    /// Returns the cluster's backup store, if it has one. It fails if this machine lacks the store's keys.
+    pub fn store(&self) -> Result<Option<Arc<Store>>, LogError> {
+        let Some(backup) = &self.cluster.backup else { return Ok(None) };
+        let open = || match Store::open(&self.cluster, backup) {
+            Ok(store) => Ok(Arc::new(store)),
+            Err(error) => Err(LogError::store(StoreFault::Denied, error.message)),
+        };
+        self.store.get_or_init(open).clone().map(Some)
     }
 
     /// Returns true if the caller's `cluster.toml` describes this node.

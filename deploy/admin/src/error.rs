@@ -13,6 +13,7 @@ use std::fmt::Display;
 
 use access::records::RecordError;
 use kvsvr::api::KvError;
+use payment::records::{LogError, StoreFault};
 use queue::api::QueueError;
 use world::NodeId;
 
@@ -250,6 +251,19 @@ fn of_store(kind: ErrorKind, message: String) -> OpError {
         error.because(Reason::NoQuorum).advising(Command::Status)
     } else {
         error
+    }
+}
+
+impl From<LogError> for OpError {
+    fn from(error: LogError) -> OpError {
+        let kind = match (&error, error.fault()) {
+            (_, Some(StoreFault::Down | StoreFault::Contended)) => ErrorKind::Unavailable,
+            (_, Some(StoreFault::Denied)) => ErrorKind::Denied,
+            (_, Some(StoreFault::TakenOver | StoreFault::NotOwned)) => ErrorKind::Refused,
+            (_, Some(StoreFault::Damaged)) | (LogError::Unreadable { .. }, None) => ErrorKind::Unverified,
+            (_, None) => ErrorKind::Other,
+        };
+        OpError::from_cause(kind, error)
     }
 }
 

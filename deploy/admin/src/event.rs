@@ -5,6 +5,7 @@ pub mod copies;
 pub mod distribute;
 mod edition;
 pub mod issues;
+mod logged;
 pub mod names;
 pub mod resource_copies;
 pub mod resources;

@@ -7,6 +7,7 @@
 
 pub mod advice;
 pub mod api;
+pub mod backup;
 pub mod clients;
 pub mod cluster;
 pub mod config;
@@ -20,6 +21,7 @@ pub mod money;
 pub mod older;
 pub mod security;
 pub mod text;
+pub mod watch;
 
 // The paths of version 0.2.0.
 #[doc(hidden)]

@@ -62,6 +62,11 @@ pub trait Frontend: Sync {
         Vec::new()
     }
 
+    /// Returns what a follower adds to its news, such as whether its terminal must stay open.
+    fn while_following(&self) -> &'static str {
+        "; leave this running"
+    }
+
     /// Shows the plan and the event as it `would` be, and fails unless the operator agrees.
     fn review<'a>(&'a self, run: &'a Procedure<'a>, would: &'a EventReport) -> Pending<'a, ()>;
 

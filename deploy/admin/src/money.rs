@@ -64,7 +64,9 @@ impl Money {
         let clock = Arc::clone(clock);
         let progress = Observer::default();
         let sizes = Sizes::default();
-        let sources = Sources { disk, build_dir, kv, queue, clock, is_for_release: false, progress, sizes };
+        let records = build.records.clone();
+        let sources =
+            Sources { disk, build_dir, records, kv, queue, clock, is_for_release: false, progress, sizes };
         Money { sources, build: build.clone() }
     }
 
@@ -93,8 +95,9 @@ impl Money {
         &self.sources
     }
 
-    /// Opens its own KV and queue connections, starting with a node that answers.
+    /// Opens its own KV and queue connections, starting with a node that answers, and reads the build's records.
     pub async fn connect(connected: &Connected, build: &BuildDir) -> Result<Money> {
+        build.refresh(connected).await;
         let near = connected.near().await;
         let kv = Arc::new(clients::kv(&connected.cluster, &connected.net, near));
         let queue = Arc::new(clients::queue(&connected.cluster, &connected.net, near)?);
@@ -213,11 +216,11 @@ impl Money {
         }
     }
 
-    /// Copies to the build directory what it lacks of the journals. What no node has is missing in the
+    /// Copies to this machine what it lacks of the journals. What no node has is missing in the
     /// report.
     pub(crate) async fn collect_journals(&self, connected: &Connected) -> Result<()> {
         let disk = &*self.build.disk;
-        let dir = &self.build.path;
+        let dir = self.build.records.path();
         let stored = stored_chunks(disk, dir).context(ErrorKind::Other, "listing the journals")?;
         let mut chunks = Chunks::list(connected, &*self.sources.kv, self.manifest().build, stored).await?;
         let expected = chunks.remaining();

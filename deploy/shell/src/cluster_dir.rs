@@ -32,7 +32,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use admin::cluster::placement::spread;
-use admin::config::{Cluster, Kv, Listeners, Node, OFFICE, Office, PERSON, Queue, all_roles, read_secret};
+use admin::config::{
+    Cluster, Kv, Listeners, Node, OFFICE, Office, PERSON, Queue, TREASURY, all_roles, read_secret,
+};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::{self, Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
@@ -235,10 +237,21 @@ impl ClusterDir {
 
     fn issue(&self, authority: &Authority, cluster: &Cluster, days: u32, wraps: bool) -> Result<()> {
         cluster.nodes.iter().try_for_each(|node| self.issue_to(node, authority, days))?;
+        if cluster.backup.is_some() {
+            self.issue_to_treasury(authority, days)?;
+        }
         let operator = Subject::Person { name: "operator".to_owned(), role: PersonRole::Treasurer };
         let issued = authority.issue(&operator, &[], days)?;
         let key = own_file(&issued.key_pem, wraps)?;
         issued.install_as(&key, &self.certificates(), PERSON, &authority.certificate_pem())
+    }
+
+    /// Issues the certificate with which the treasury calls the nodes. Its key is wrapped if the operator's is.
+    pub fn issue_to_treasury(&self, authority: &Authority, days: u32) -> Result<()> {
+        let treasury = Subject::Person { name: TREASURY.to_owned(), role: PersonRole::Treasurer };
+        let issued = authority.issue(&treasury, &[], days)?;
+        let key = own_file(&issued.key_pem, self.wraps_operators_key()?)?;
+        issued.install_as(&key, &self.certificates(), TREASURY, &authority.certificate_pem())
     }
 
     pub fn issue_to(&self, node: &Node, authority: &Authority, days: u32) -> Result<()> {
@@ -381,6 +394,7 @@ fn describe(
         raft: admin::config::Raft::default(),
         payout,
         office,
+        backup: None,
         nodes,
         skipped: Vec::new(),
     };

@@ -8,13 +8,14 @@ use admin::cluster::discovery::discover;
 use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::event::distribute::BuildDir;
+use admin::event::distribute::{BuildDir, was_activated};
 use clap::Args;
 use payment::archive::Archive;
 use ticket::sign::SigningKey;
 use tokio::runtime::Handle;
 use world::blocking::off_the_scheduler;
 use world::disk::{Disk, RealDisk};
+use world::net::TcpNet;
 
 use crate::cluster_dir::ClusterDir;
 use crate::{hint, names};
@@ -42,7 +43,7 @@ impl Target {
     /// what it cannot reach.
     pub fn connect(&self) -> Result<Connected> {
         let configured = self.connect_as_configured()?;
-        let current = off_the_scheduler(|| Handle::current().block_on(discover(&configured)));
+        let current = block_on(discover(&configured));
         let Ok(current) = current else { return Ok(configured) };
         names::use_cluster(configured);
         Ok(current)
@@ -128,21 +129,58 @@ impl Target {
 /// Loads a build directory or, if amendments have replaced it, the one in force. It blocks as
 /// [`Target::connect`] does.
 pub fn newest(connected: &Connected, dir: &Path) -> Result<BuildDir> {
-    let named = BuildDir::load(Arc::new(RealDisk), dir)?;
-    let newest = off_the_scheduler(|| Handle::current().block_on(named.newest(connected)))?;
-    Ok(announce(dir, newest))
+    let named = load(connected, dir)?;
+    Ok(announce(dir, block_on(named.newest_from_store(connected))?))
 }
 
-/// Returns the directory that has replaced `dir` according to the directories' log. It needs no cluster, and
+/// Does the same for a command that must not wait for the backup store. It may keep to an outdated directory.
+pub fn newest_at_hand(connected: &Connected, dir: &Path) -> Result<BuildDir> {
+    let named = load(connected, dir)?;
+    Ok(announce(dir, block_on(named.newest(connected))?))
+}
+
+/// Loads a build directory, with its records in the cluster's backup store if there is one.
+pub fn load(connected: &Connected, dir: &Path) -> Result<BuildDir> {
+    Ok(BuildDir::load(Arc::new(RealDisk), dir)?.attach(connected))
+}
+
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    off_the_scheduler(|| Handle::current().block_on(work))
+}
+
+/// Loads a directory for a command that needs no cluster. If the caller names one whose backup store has the build,
+/// the records are those in the store.
+fn load_without_nodes(target: &Target, dir: &Path) -> Result<BuildDir> {
+    let named = BuildDir::load(Arc::new(RealDisk), dir)?;
+    let Some(cluster) = target.cluster().ok().filter(|cluster| cluster.backup.is_some()) else {
+        return Ok(named);
+    };
+    let connected = Connected::without_token(cluster, Arc::new(TcpNet));
+    let attached = named.clone().attach(&connected);
+    if let Err(error) = block_on(attached.records.refresh()) {
+        eprintln!("hongbao: warning: the build's records may be outdated here: {error}");
+    }
+    let is_stored = matches!(connected.store(), Ok(Some(store)) if store.entries(named.manifest.build) > 0);
+    Ok(if is_stored { attached } else { named })
+}
+
+/// Returns the directory that has replaced `dir` according to the build's records. It needs no cluster, and
 /// leaves it to the command to report a directory that cannot be read.
 pub fn logged_successor(dir: &Path) -> Option<BuildDir> {
-    let named = BuildDir::load(Arc::new(RealDisk), dir).ok()?;
+    let named = load_without_nodes(&Target { dir: None, cluster: None }, dir).ok()?;
     named.newest_logged().ok().filter(|newest| newest.digest != named.digest)
 }
 
 /// Verifies the archive of an event, and loads the directory with which that event ended.
-pub fn open_archive(file: &Path, dir: &Path) -> Result<(Arc<Archive>, BuildDir)> {
-    let named = BuildDir::load(Arc::new(RealDisk), dir)?;
+pub fn open_archive(target: &Target, file: &Path, dir: &Path) -> Result<(Arc<Archive>, BuildDir)> {
+    let named = load_without_nodes(target, dir)?;
+    if !named.manifest.seeded && !was_activated(&named.records) {
+        eprintln!(
+            "hongbao: warning: {} has no records of the event, such as later transfers. If a backup store has them, \
+             name its cluster with --dir",
+            dir.display()
+        );
+    }
     match admin::money::archive::open(&named, file) {
         Err(error) if error.kind == ErrorKind::Refused => {
             let newest = named.newest_logged()?;
@@ -208,14 +246,23 @@ impl Place {
         Ok((connected, build))
     }
 
+    /// Does the same with [`newest_at_hand`].
+    pub fn open_at_once(&self) -> Result<(Connected, BuildDir)> {
+        let connected = self.target.connect()?;
+        let build = newest_at_hand(&connected, &self.build)?;
+        Ok((connected, build))
+    }
+
     /// Connects to the cluster and loads the named directory, for a command that is about one edition.
     pub fn open_as_named(&self) -> Result<(Connected, BuildDir)> {
-        Ok((self.target.connect()?, BuildDir::load(Arc::new(RealDisk), &self.build)?))
+        let connected = self.target.connect()?;
+        let build = load(&connected, &self.build)?;
+        Ok((connected, build))
     }
 
     /// Loads the build directory, and verifies the archive of its event. No cluster is needed.
     pub fn open_archive(&self, file: &Path) -> Result<(Arc<Archive>, BuildDir)> {
-        open_archive(file, &self.build)
+        open_archive(&self.target, file, &self.build)
     }
 
     /// Opens a build that nodes can serve. `Refused` for a build of version 1.

@@ -1,7 +1,6 @@
 //! Runs the planner's long tasks with a progress bar, and stops them on Ctrl-C.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use admin::error::{ErrorKind, OpError, Result};
@@ -13,7 +12,6 @@ use plan::{
 };
 use ticket::digest::Digest;
 use world::clock::SystemClock;
-use world::disk::RealDisk;
 use world::text::grouped;
 
 use crate::language;
@@ -26,12 +24,10 @@ pub fn build(options: &BuildOptions) -> Result<BuildSummary> {
     watched(|watch| plan::build(options, watch).map_err(built))
 }
 
-/// Plans an amendment, and logs that in both directories.
-pub fn amend(options: &plan::AmendOptions) -> Result<plan::AmendSummary> {
+/// Plans an amendment of `base`, and logs that in both directories.
+pub fn amend(base: &BuildDir, options: &plan::AmendOptions) -> Result<plan::AmendSummary> {
     let summary = watched(|watch| plan::amend(options, watch).map_err(built))?;
-    let base = BuildDir::load(Arc::new(RealDisk), &options.build)?;
-    let amended = BuildDir::load(Arc::new(RealDisk), &options.out)?;
-    note_planned(&base, &amended)?;
+    note_planned(base, &base.load_relative(&options.out)?)?;
     Ok(summary)
 }
 
@@ -46,7 +42,7 @@ pub struct RequestedChanges {
 impl RequestedChanges {
     /// Loads the directory `out`. `Conflict` unless it is what these changes make of `base`.
     pub fn load_result(&self, base: &BuildDir, out: &Path) -> Result<BuildDir> {
-        let build = BuildDir::load(Arc::clone(&base.disk), out)?;
+        let build = base.load_relative(out)?;
         if !self.lead_to(base, &build) {
             let message = format!(
                 "{} exists, and is not this amendment: name another directory with --out",

@@ -28,7 +28,7 @@ pub use self::recover::{Recovered, recover, try_recover};
 pub use self::reinstate::{Reinstate, ReinstateRequest, Reinstated, reinstate};
 pub use self::request::{AmendRequest, amend, push_base, switch};
 pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
-pub use self::switch_log::note_planned;
+pub use self::switch_log::{note_event, note_planned};
 use crate::clients;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Reason, Result};

@@ -4,6 +4,7 @@
 //! Invariants: only the directory whose manifest and signer an event names may move that event's money. The
 //! secret that mints packets never leaves the directory.
 
+mod activation;
 pub mod node_keys;
 mod push;
 
@@ -13,9 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::deployed::{build_dir, seal_key_path};
-use futures_util::future::BoxFuture;
-use http::Method;
 use payment::payout::log::PayoutLog;
+use payment::records::RecordFolder;
 use ticket::control::{EventRecord, EventState, FORMAT, SlotWindow};
 use ticket::digest::Digest;
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
@@ -26,16 +26,12 @@ use world::disk::Disk;
 use world::subject::NodeRole;
 use world::{NodeId, UnixMs};
 
+pub(crate) use self::activation::began_elsewhere;
+pub use self::activation::was_activated;
 use self::node_keys::KeyFile;
 pub use self::push::PushProgress;
-use crate::api::{Accept, ActivateRequest, EventOutcome};
-use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::http::json_body;
+use crate::error::{Context, ErrorKind, Result};
 use crate::text::{event_title, title_of};
-
-/// Time that a node may need for each order and each file of a build that it activates.
-const ACTIVATION_PER_ENTRY: Duration = Duration::from_millis(1);
 
 #[derive(Clone)]
 pub struct BuildDir {
@@ -46,6 +42,8 @@ pub struct BuildDir {
     pub digest: Digest,
     pub signer: VerifyingKey,
     pub roster: Roster,
+    /// The directory's own records, until [`BuildDir::attach`] finds a backup store.
+    pub records: RecordFolder,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +73,8 @@ impl BuildDir {
         let (manifest, digest) = load_manifest(&*disk, &path.join("manifest.json"), &signer)?;
         let roster = load_signed(&*disk, &path.join("roster.json"), &signer);
         let roster = roster.context(ErrorKind::Unverified, "reading the roster")?;
-        Ok(BuildDir { disk, path: path.to_owned(), manifest, digest, signer, roster })
+        let records = RecordFolder::in_directory(Arc::clone(&disk), path);
+        Ok(BuildDir { disk, path: path.to_owned(), manifest, digest, signer, roster, records })
     }
 
     /// Returns the event's name for people, or its id if the signed script is lost.
@@ -96,7 +95,7 @@ impl BuildDir {
     }
 
     pub fn payout_log(&self) -> PayoutLog {
-        PayoutLog::new(Arc::clone(&self.disk), &self.path)
+        PayoutLog::of(self.records.clone())
     }
 
     /// Checks that [`BuildDir::install_secrets`] can read and wrap a node's keys. It writes nothing.
@@ -169,41 +168,6 @@ impl BuildDir {
         Ok(secret.seal_slots(*build, masters, &[data_keys, vec![0]].concat()))
     }
 
-    /// Makes this build the active event, or reports its state if it already is. `Refused` if a check fails,
-    /// `Conflict` if another event has not ended, `Unverified` if the nodes hold another manifest.
-    pub fn activate<'a>(
-        &'a self,
-        connected: &'a Connected,
-        schedule: Schedule,
-        accept: &BTreeSet<Accept>,
-        dry_run: bool,
-    ) -> BoxFuture<'a, Result<EventOutcome>> {
-        let request = ActivateRequest { event: self.event(schedule), accept: accept.clone(), dry_run };
-        Box::pin(async move {
-            self.check_deployable()?;
-            ErrorKind::Refused.unless(self.manifest.amendments.is_empty(), || {
-                format!("{} is an amendment: switch to it with `hongbao deploy amend`", self.path.display())
-            })?;
-            if self.disk.exists(&self.begun()) {
-                let why = "its winners hold tickets that this cluster would pay again";
-                let message = format!(
-                    "build {} was activated before: {why}. Build the plan again",
-                    self.manifest.build
-                );
-                return Err(OpError::new(ErrorKind::Refused, message));
-            }
-            let entries = u32::try_from(self.manifest.batches.len() + self.manifest.files.len());
-            let work = ACTIVATION_PER_ENTRY * entries.expect("the planner limits both");
-            let answer = connected.call_any_for(work, Method::PUT, "/v1/event", json_body(&request)?).await;
-            let hint = "check `hongbao slot list`, or repeat the command, which is safe";
-            let outcome: EventOutcome = answer.map_err(|error: OpError| error.of_command(dry_run, hint))?;
-            if outcome.changed {
-                self.note_begun_in(&connected.cluster.name);
-            }
-            Ok(outcome)
-        })
-    }
-
     /// Refuses a build whose ticket files have version 1.
     pub fn check_deployable(&self) -> Result<()> {
         let version = ticket::file::version_of(&*self.disk, &self.path, &self.manifest);
@@ -216,40 +180,6 @@ impl BuildDir {
                 self.manifest.build
             )
         })
-    }
-
-    fn begun(&self) -> PathBuf {
-        self.path.join("begun")
-    }
-
-    /// Returns false if this directory has not seen its build's activation.
-    pub(crate) fn may_have_begun(&self) -> bool {
-        self.manifest.seeded || self.disk.exists(&self.begun())
-    }
-
-    /// Marks the build as activated. A second cluster would issue its packets again, under the same keys and
-    /// nonces. A seeded build is for trials and is not marked.
-    pub fn note_begun(&self) {
-        if !self.may_have_begun() {
-            self.note_begun_in("");
-        }
-    }
-
-    /// Returns the name of the cluster in which this directory activated its build, if it has noted one.
-    pub(crate) fn begun_in(&self) -> Option<String> {
-        let name = self.disk.read(&self.begun()).ok()?;
-        String::from_utf8(name).ok().filter(|name| !name.is_empty())
-    }
-
-    fn note_begun_in(&self, cluster: &str) {
-        if !self.manifest.seeded
-            && let Err(error) = self.disk.publish(&self.begun(), cluster.as_bytes())
-        {
-            tracing::warn!(
-                %error,
-                "cannot mark the build directory as activated; do not activate it in another cluster"
-            );
-        }
     }
 
     /// Checks that `event` runs this build, with the same manifest and signer. `Refused` if it runs another

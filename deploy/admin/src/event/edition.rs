@@ -5,7 +5,6 @@
 //! Invariant: a directory is found only if it has the manifest and the signer that the event names.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use ticket::amendment::Edition;
 use ticket::control::EventRecord;
@@ -19,7 +18,7 @@ use crate::event::distribute::{BuildDir, load_manifest};
 use crate::text::{quoted, title_of};
 
 impl BuildDir {
-    /// Returns the directories beside this one.
+    /// Returns the directories beside this one, and those that came from the backup store.
     pub(crate) fn neighbours(&self) -> impl Iterator<Item = PathBuf> + use<> {
         let folder = match self.path.file_name().and(self.path.parent()) {
             Some(parent) => parent.to_owned(),
@@ -27,7 +26,7 @@ impl BuildDir {
         };
         let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { &folder };
         let names = self.disk.list(listed).unwrap_or_default();
-        names.into_iter().map(move |name| folder.join(name))
+        names.into_iter().map(move |name| folder.join(name)).chain(self.fetched_editions())
     }
 
     /// Reads the manifest of an earlier edition. The original has number 0.
@@ -42,7 +41,7 @@ impl BuildDir {
             let manifest = self.disk.read(&dir.join("manifest.json"));
             manifest.is_ok_and(|bytes| Digest::of(&bytes) == event.manifest)
         };
-        let loaded = |dir: PathBuf| BuildDir::load(Arc::clone(&self.disk), &dir).ok();
+        let loaded = |dir: PathBuf| self.load_relative(&dir).ok();
         self.neighbours().filter(has_manifest).filter_map(loaded).find(|found| found.signer == self.signer)
     }
 
@@ -53,8 +52,56 @@ impl BuildDir {
         if !is_replaced {
             return Ok(self.clone());
         }
-        let in_force = self.editions()?.into_iter().find(|found| found.digest == event.manifest);
-        Ok(in_force.unwrap_or_else(|| self.clone()))
+        Ok(self.locate(event)?.unwrap_or_else(|| self.clone()))
+    }
+
+    /// Finds the directory of the edition that `event` runs. `Conflict` if two lie beside this one and keep their own
+    /// records: one is a backup, and renewing it would erase what a command had logged there.
+    fn locate(&self, event: &EventRecord) -> Result<Option<BuildDir>> {
+        let mut found = self.editions()?;
+        found.retain(|found| found.digest == event.manifest);
+        let neighbours: Vec<PathBuf> = self.neighbours().collect();
+        let mut beside: Vec<&Path> = found.iter().map(|found| found.path.as_path()).collect();
+        beside.retain(|path| neighbours.iter().any(|neighbour| neighbour == path));
+        let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        if let Some((first, others)) = beside.split_first().filter(|_| !self.records.is_in_store())
+            && let Some(second) = others.iter().find(|other| resolved(other) != resolved(first))
+        {
+            let message = format!(
+                "{} and {} both hold the plan in force, and only one of them can keep the payout log: move the copy \
+                 out of this folder, or name the working one with --build",
+                quoted(first),
+                quoted(second)
+            );
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
+        Ok(found.into_iter().next())
+    }
+
+    /// Returns the directory of the edition that `event` runs, which may have to be fetched from the backup store.
+    pub async fn in_force(&self, connected: &Connected, event: &EventRecord) -> Result<BuildDir> {
+        if event.manifest == self.digest {
+            return Ok(self.clone());
+        }
+        let found = match (self.locate(event)?, connected.store()?) {
+            (None, Some(store)) => BuildDir::fetch(&store, event.build, event.manifest).await?,
+            (found, _) => found,
+        };
+        found.ok_or_else(|| self.not_in_force(event))
+    }
+
+    /// Does the same as [`BuildDir::newest`], but fetches an amendment that was made on another machine.
+    pub async fn newest_from_store(&self, connected: &Connected) -> Result<BuildDir> {
+        if !matches!(connected.store(), Ok(Some(_))) {
+            return self.newest(connected).await;
+        }
+        match event::of_build(connected, self.manifest.build).await? {
+            (Some(event), _) if event.steering.amendments.iter().any(|it| it.base == self.digest) => {
+                self.in_force(connected, &event).await
+            }
+            (Some(_), _) => Ok(self.clone()),
+            (None, _) => self.newest_logged(),
+        }
     }
 
     /// Returns the [`successor`](BuildDir::successor) by the cluster's record or, for a deleted event, by the log.

@@ -20,6 +20,7 @@ use world::disk::{Disk, RealDisk};
 use world::{NodeId, ZoneId};
 
 use crate::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
+use crate::backup::Store;
 use crate::config::Node;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
@@ -118,7 +119,31 @@ impl ResourceDir {
         let ResourcesReport { revision, record } = connected.get("/v1/resources").await?;
         let published = self.distribute(connected, record, false).await?;
         let request = ResourcesRequest { revision, step: ResourceStep::Publish(self.signed.clone()) };
-        change(connected, &request).await.map(|_| published)
+        change(connected, &request).await?;
+        if let Err(error) = self.back_up(connected).await {
+            tracing::warn!("a restore would lack these pages, so repeat the command later: {error}");
+        }
+        Ok(published)
+    }
+
+    async fn back_up(&self, connected: &Connected) -> Result<()> {
+        let Some(store) = connected.store()? else { return Ok(()) };
+        let files = self.files.iter().map(|(digest, path)| (digest.to_string(), path.clone())).collect();
+        let manifest = Digest::of(self.signed.manifest.as_bytes());
+        store.add_pages(manifest, &*self.disk, files, &json_body(&self.signed)?).await
+    }
+
+    /// Fetches the version with this manifest from a backup store; `None` if the store lacks it.
+    pub async fn fetch(store: &Store, manifest: Digest) -> Result<Option<ResourceDir>> {
+        let dir = store.cache().join("pages");
+        let Some(signed) = store.fetch_pages(manifest, &dir).await? else { return Ok(None) };
+        let doing = "reading the pages in the backup store";
+        let signed: SignedManifest = serde_json::from_slice(&signed).context(ErrorKind::Unverified, doing)?;
+        let manifest: ResourceManifest =
+            serde_json::from_str(&signed.manifest).context(ErrorKind::Unverified, doing)?;
+        let files =
+            manifest.files.iter().map(|file| (file.digest, dir.join(file.digest.to_string()))).collect();
+        Ok(Some(ResourceDir { manifest, signed, disk: Arc::clone(store.disk()), files }))
     }
 
     /// Returns what [`ResourceDir::publish`] would return if every node that answers took the files. It sends none.
@@ -183,7 +208,8 @@ impl ResourceDir {
         Ok(published)
     }
 
-    async fn push_to(&self, connected: &Connected, node: &Node) -> Result<()> {
+    /// Sends one node the files that it lacks.
+    pub async fn push_to(&self, connected: &Connected, node: &Node) -> Result<()> {
         // Sending takes its time; finding out that nobody is there must not.
         connected.reach(node).await?;
         let manifest = json_body(&self.signed)?;

@@ -18,6 +18,7 @@ use crate::event::distribute::BuildDir;
 use crate::event::resources::ResourceDir;
 use crate::money::release::payable::Demand;
 use crate::security::agenda::{self, AgendaOptions, AgendaStep, PayLimits};
+use crate::security::approvals;
 
 /// Returns the amendments of `base` that earlier runs have planned, and that can still come into force.
 pub fn planned(base: &BuildDir, report: &EventReport) -> Result<Vec<BuildDir>> {
@@ -66,6 +67,7 @@ impl<'a> Procedure<'a> {
                 let steps = self.amend_steps(base).await?;
                 self.check_still_payable(base, [&report, &would.report], &steps).await?;
                 self.frontend.review(&self, &would.report).await?;
+                self.build.begin_step(self.connected).await?;
                 let shown =
                     AgendaOptions { warnings: self.frontend.input_warnings(), ..AgendaOptions::default() };
                 self.obtain_approval(&steps, &shown).await?;
@@ -120,8 +122,11 @@ impl<'a> Procedure<'a> {
     async fn amend_steps(&self, base: &BuildDir) -> Result<Vec<AgendaStep>> {
         let follow = |build: &BuildDir| PayLimits::of(self.connected, build).map(AgendaStep::Follow);
         let mut steps = vec![AgendaStep::Amend];
-        if let Some(earlier) = follow(base)
-            && agenda::is_approved(self.connected, base, &[earlier]).await?
+        let Some(earlier) = follow(base) else { return Ok(steps) };
+        // The treasury follows under any treasurer's approval.
+        let has_treasury = self.connected.cluster.backup.is_some();
+        if agenda::is_approved(self.connected, base, &[earlier]).await?
+            || (has_treasury && approvals::is_followed(self.connected, base.manifest.build).await?)
         {
             steps.extend(follow(self.build));
         }

@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 use world::poll::Poll;
 
 use super::{Notice, Pending, Procedure};
-use crate::error::{Context, ErrorKind, Result};
+use crate::connection::Connected;
+use crate::error::{Context, ErrorKind, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::{self, copies};
 use crate::money::release::{ApprovedLimits, Ending, FollowOptions, Followed, Progress, Treasury};
@@ -26,6 +27,21 @@ enum FollowRun {
     Ended(Option<Box<Followed>>),
     /// The limits have to be renewed.
     Outgrown,
+}
+
+/// Sends a build's keys and files to the nodes that answer and lack some.
+pub async fn supply_nodes(connected: &Connected, build: &BuildDir) -> Result<()> {
+    let stored = copies::ask(connected, &build.roster).await;
+    for lacking in stored.iter().filter(|node| node.verified < node.expected) {
+        let Ok(node) = connected.cluster.node(lacking.node) else { continue };
+        if connected.reach(node).await.is_ok() {
+            let pushed = build.push(connected).await;
+            return pushed
+                .map(drop)
+                .map_err(|error| error.prefixed(format!("cannot send {} its files", node.id)));
+        }
+    }
+    Ok(())
 }
 
 impl<'a> Procedure<'a> {
@@ -48,7 +64,8 @@ impl<'a> Procedure<'a> {
                 match Box::pin(self.follow_run(&mut build, &mut options, tell)).await {
                     Ok(FollowRun::Ended(followed)) => return Ok(followed.map(|followed| *followed)),
                     Ok(FollowRun::Outgrown) => {}
-                    Err(error) if error.is_transient() => {
+                    // Another follower may ask for its grant at the same moment.
+                    Err(error) if error.is_transient() || error.reason() == Some(&Reason::Contended) => {
                         self.frontend.tell(Notice::Waiting(&format!("waiting for the cluster: {error}")));
                         sleep(LOOK_EVERY).await;
                     }
@@ -72,10 +89,11 @@ impl<'a> Procedure<'a> {
         if !self.await_first_slot().await? {
             return Ok(FollowRun::Ended(None));
         }
+        build.records.refresh().await?;
         let approved = options.ceiling.unwrap_or(build.manifest.amount_fen);
         let in_force = self.in_force().await?;
         if in_force.digest != build.digest {
-            let merged = in_force.payout_log().merge(&build.payout_log());
+            let merged = in_force.payout_log().merge(&build.payout_log()).await;
             merged.context(ErrorKind::Other, "copying the payout log")?;
         }
         options.ceiling = Some(self.ceiling_for(&in_force, approved).await?);
@@ -89,7 +107,11 @@ impl<'a> Procedure<'a> {
         if !limits.delay.is_zero() {
             self.step(&format!("each packet waits {} for a review", span(limits.delay.as_secs() * 1_000)));
         }
-        self.step(&format!("paying the winners, up to {} yuan; leave this running", limits.ceiling));
+        self.step(&format!(
+            "paying the winners, up to {} yuan{}",
+            limits.ceiling,
+            self.frontend.while_following()
+        ));
         let followed = tokio::select! {
             biased;
             followed = treasury.follow(self.connected, options, tell) => followed?,
@@ -118,7 +140,10 @@ impl<'a> Procedure<'a> {
             };
             if told.replace(start) != Some(start) {
                 let start = local_time(start, &event.timezone);
-                self.step(&format!("waiting for the first slot at {start}; leave this running"));
+                self.step(&format!(
+                    "waiting for the first slot at {start}{}",
+                    self.frontend.while_following()
+                ));
             }
             self.supply_nodes(&mut push_at).await;
             poll.again().await;
@@ -175,15 +200,8 @@ impl<'a> Procedure<'a> {
         }
         *push_at = Instant::now() + PUSH_EVERY;
         let Ok(build) = self.in_force().await else { return };
-        let stored = copies::ask(self.connected, &build.roster).await;
-        for lacking in stored.iter().filter(|node| node.verified < node.expected) {
-            let Ok(node) = self.connected.cluster.node(lacking.node) else { continue };
-            if self.connected.reach(node).await.is_ok() {
-                if let Err(error) = build.push(self.connected).await {
-                    self.warn(&format!("cannot send {} its files: {error}", node.id));
-                }
-                return;
-            }
+        if let Err(error) = supply_nodes(self.connected, &build).await {
+            self.warn(&error.message);
         }
     }
 
@@ -191,11 +209,7 @@ impl<'a> Procedure<'a> {
     async fn in_force(&self) -> Result<BuildDir> {
         let (event, _) = event::of_build(self.connected, self.build.manifest.build).await?;
         let event = event.context(ErrorKind::NotFound, "the cluster no longer has this event")?;
-        if event.manifest == self.build.digest {
-            return Ok(self.build.clone());
-        }
-        let found = self.build.editions()?.into_iter().find(|found| found.digest == event.manifest);
-        found.ok_or_else(|| self.build.not_in_force(&event))
+        self.build.in_force(self.connected, &event).await
     }
 
     fn treasury_of(&self, build: &BuildDir) -> Treasury {

@@ -27,7 +27,7 @@ use crate::connection::Connected;
 use crate::doctor;
 use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event;
-use crate::event::distribute::Schedule;
+use crate::event::distribute::{Schedule, began_elsewhere};
 use crate::event::resources::ResourceDir;
 use crate::money::deletion;
 use crate::money::release::delay::in_ms;
@@ -68,7 +68,7 @@ pub struct LaunchOptions {
 pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
     let EventList { events, .. } = connected.get("/v1/events").await?;
     let Some(earlier) = events.iter().find(|earlier| earlier.event.as_deref() == Some(id)) else {
-        return Ok(());
+        return check_id_was_not_lost(connected, id).await;
     };
     let message = format!(
         "event {} has run here before (build {}), and this would hand out a whole budget again: for a new \
@@ -78,6 +78,27 @@ pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
     );
     let reason = Reason::EventIdUsed { event: id.to_owned(), build: earlier.build };
     Err(OpError::new(ErrorKind::Conflict, message).because(reason))
+}
+
+/// Refuses the id of an event that only the backup store knows, because the cluster was restored from before it.
+async fn check_id_was_not_lost(connected: &Connected, id: &str) -> Result<()> {
+    let Some(store) = connected.store()? else { return Ok(()) };
+    store.refresh().await?;
+    for earlier in store.builds()?.iter().filter(|stored| stored.event == id) {
+        let records = store.records(earlier.build);
+        records.refresh().await?;
+        if began_elsewhere(&records, connected)? {
+            let message = format!(
+                "event {} (build {}) ran before this cluster was restored, and this would hand out its whole budget \
+                 again: `hongbao money catch-up --build DIR` lists what its users won",
+                event_title(id, &earlier.name),
+                earlier.build
+            );
+            let reason = Reason::EventIdUsed { event: id.to_owned(), build: earlier.build };
+            return Err(OpError::new(ErrorKind::Conflict, message).because(reason));
+        }
+    }
+    Ok(())
 }
 
 impl<'a> Procedure<'a> {
@@ -92,6 +113,8 @@ impl<'a> Procedure<'a> {
             if let (Some(event), _) = event::of_build(self.connected, build).await? {
                 return Box::pin(self.resume_launch(&event, options)).await;
             }
+            // A large build takes a while to upload, so the second treasurer is asked afterwards.
+            self.build.begin_step(self.connected).await?;
             self.push().await?;
             self.frontend.load_instant(&self).await?;
             if let Some(pages) = &options.pages {
@@ -120,6 +143,11 @@ impl<'a> Procedure<'a> {
             if let Some(pages) = &options.pages {
                 pages.roll_out_at_once(self.connected).await?;
             }
+            if options.follows && self.build.records.is_in_store() {
+                self.build.begin_step(self.connected).await?;
+                self.money.promise_delay(options.delay).await?;
+                self.build.ask_treasury_to_follow().await?;
+            }
             self.step("activating the event");
             self.activate(options, false).await
         })
@@ -128,7 +156,7 @@ impl<'a> Procedure<'a> {
     async fn resume_launch(&self, event: &EventRecord, options: &LaunchOptions) -> Result<EventOutcome> {
         self.build.check_event(event)?;
         // The answer to the activation may have been lost.
-        self.build.note_begun();
+        self.build.note_begun().await;
         let report = self.connected.event().await?;
         if report.event.as_ref().is_none_or(|active| active.build != event.build)
             || !event.accepts_opens(report.now_ms)
@@ -149,6 +177,13 @@ impl<'a> Procedure<'a> {
             self.check_follower_lasts(event, options, report.now_ms).await?;
             let shown = AgendaOptions { delay_ms: in_ms(options.delay), ..AgendaOptions::default() };
             self.obtain_approval(&[follow], &shown).await?;
+            if self.build.records.is_in_store() {
+                self.build.begin_step(self.connected).await?;
+                if !options.delay.is_zero() {
+                    self.money.remember_delay(self.connected, options.delay, self.reason).await?;
+                }
+                self.build.ask_treasury_to_follow().await?;
+            }
         }
         Ok(EventOutcome { report, changed: false, warnings: Vec::new() })
     }

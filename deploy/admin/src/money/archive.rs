@@ -94,8 +94,8 @@ pub fn money(archive: &Arc<Archive>, build: &BuildDir) -> Money {
 /// Copies an archive's journals to the build directory, and reconciles its [`money`].
 pub async fn reconcile(archive: &Archive, money: &Money) -> Result<Report> {
     let sources = money.sources();
-    let restored = off_the_scheduler(|| archive.restore_journals(&*sources.disk, &sources.build_dir));
-    restored.map_err(|error| about(&sources.build_dir, error))?;
+    let restored = off_the_scheduler(|| archive.restore_journals(&*sources.disk, sources.records.path()));
+    restored.map_err(|error| about(sources.records.path(), error))?;
     let report = payment::reconcile::reconcile(sources, BTreeSet::new()).await;
     report.context(ErrorKind::Other, "reconciling")
 }

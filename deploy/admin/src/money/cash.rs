@@ -1,9 +1,9 @@
 //! A treasurer's entries in the cash book, and the way in which an event's winners are paid.
 //!
-//! The build directory keeps a copy of the book in `payouts/cash.json`, which outlasts a restore. Readers take the
+//! The build's records keep a copy of the book in `payouts/cash.json`, which outlasts a restore. Readers take the
 //! entries of both.
 //!
-//! Invariants: no more is booked for a sponsor than is due. A booking succeeds only once the directory has it.
+//! Invariants: no more is booked for a sponsor than is due. A booking succeeds only once the records have it.
 
 use std::path::PathBuf;
 
@@ -24,7 +24,7 @@ use crate::money::release::{Revision, RevisionPlan, Treasury};
 use crate::money::{payout, restored};
 use crate::security::people::MoneyStep;
 
-const FILE: &str = "cash.json";
+const FILE: &str = "payouts/cash.json";
 
 #[derive(Serialize, Deserialize)]
 struct StoredBook {
@@ -57,47 +57,39 @@ pub struct BookingPlan {
     pub revises_terms: bool,
 }
 
-fn folder(build: &BuildDir) -> PathBuf {
-    build.path.join("payouts")
-}
-
-/// Reads the cash book of a build from the cluster or an archive, with the entries that only its directories have.
+/// Reads the cash book of a build from the cluster or an archive, with the entries that only its records have.
 pub async fn read(kv: &dyn Kv, build: &BuildDir) -> Result<CashBook> {
     let mut book = CashBook::read(kv, build.manifest.build).await?;
-    // A damaged log of amendments must not stop the payments.
-    for dir in [build].into_iter().chain(&build.editions().unwrap_or_default()) {
-        add_copy(&mut book, dir)?;
-    }
+    add_copies(&mut book, build.note_copies(FILE)?)?;
     Ok(book)
 }
 
-fn add_copy(book: &mut CashBook, dir: &BuildDir) -> Result<()> {
-    let path = folder(dir).join(FILE);
-    if !dir.disk.exists(&path) {
-        return Ok(());
+fn add_copies(book: &mut CashBook, copies: Vec<(PathBuf, Vec<u8>)>) -> Result<()> {
+    for (path, bytes) in copies {
+        let doing = format!("reading {} (copy it back from a backup)", path.display());
+        let copy: StoredBook = decode(FILE, &bytes).context(ErrorKind::Unverified, &doing)?;
+        copy.entries.into_iter().for_each(|entry| book.add(entry));
     }
-    let doing = format!("reading {} (copy it back from a backup)", path.display());
-    let bytes = dir.disk.read(&path).context(ErrorKind::Other, &doing)?;
-    let copy: StoredBook = decode(FILE, &bytes).context(ErrorKind::Unverified, &doing)?;
-    copy.entries.into_iter().for_each(|entry| book.add(entry));
     Ok(())
 }
 
-fn write_copy(book: &CashBook, dir: &BuildDir) -> Result<()> {
+fn own_copy(dir: &BuildDir) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+    Ok(Vec::from_iter(dir.records.note(FILE)?.map(|bytes| (dir.records.path().join(FILE), bytes))))
+}
+
+async fn write_copy(book: &CashBook, dir: &BuildDir) -> Result<()> {
     let copy = StoredBook { format: FORMAT, entries: book.entries().into_iter().cloned().collect() };
-    let path = folder(dir).join(FILE);
-    let doing = format!("cannot copy the cash book to {}; repeat the command", path.display());
-    dir.disk.create_dir_all(&folder(dir)).context(ErrorKind::Other, &doing)?;
-    dir.disk.publish(&path, &encode(&copy)).context(ErrorKind::Other, &doing)
+    let written = dir.records.set_note(FILE, &encode(&copy)).await;
+    written.map_err(|error| OpError::from(error).prefixed("cannot copy the cash book; repeat the command"))
 }
 
 /// Adds the entries that another treasurer's directory has to this one's.
-pub(crate) fn merge(build: &BuildDir, other: &BuildDir) -> Result<()> {
+pub(crate) async fn merge(build: &BuildDir, other: &BuildDir) -> Result<()> {
     let mut own = CashBook::default();
-    add_copy(&mut own, build)?;
+    add_copies(&mut own, own_copy(build)?)?;
     let mut both = own.clone();
-    add_copy(&mut both, other)?;
-    if both == own { Ok(()) } else { write_copy(&both, build) }
+    add_copies(&mut both, own_copy(other)?)?;
+    if both == own { Ok(()) } else { write_copy(&both, build).await }
 }
 
 /// Refuses to pay an event another way than its own. `backend` is the one that would pay.
@@ -259,15 +251,20 @@ impl Treasury {
         if plan.revises_terms {
             return self.revise(connected, &Revision::Way, reason).await.map(drop);
         }
-        if plan.is_new {
-            let booked = self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;
-            booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
-        }
-        self.copy_cash_book().await
+        let work = async {
+            if plan.is_new {
+                let booked =
+                    self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;
+                booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
+            }
+            self.copy_cash_book().await
+        };
+        let description = format!("the entry {} in the cash book", plan.fact.name());
+        self.build().take_logged(connected, &description, Box::pin(work)).await
     }
 
-    /// Writes all entries to the build directory.
+    /// Writes all entries to the build's records.
     pub(crate) async fn copy_cash_book(&self) -> Result<()> {
-        write_copy(&self.cash_book().await?, self.build())
+        write_copy(&self.cash_book().await?, self.build()).await
     }
 }

@@ -1,4 +1,4 @@
-//! Catches a restored cluster up with a build's directories and with the back end.
+//! Catches a restored cluster up with a build's records and with the back end.
 //!
 //! ```text
 //!   amendments --> gather the directories --> users' holds --> grant (two treasurers) --> end slots that ran
@@ -10,7 +10,10 @@
 mod account;
 mod directories;
 mod doubts;
+mod failure;
 mod nodes;
+mod ownership;
+mod refunded;
 mod statement;
 mod work;
 
@@ -20,13 +23,13 @@ use std::time::Duration;
 
 use access::records;
 use futures_util::future::BoxFuture;
-use kvsvr::api::{Kv, KvError};
+use kvsvr::api::Kv;
 use payment::payout::mandate::{Scope, SignedTerms, Terms};
 use payment::payout::releaser::Releaser;
 use payment::payout::settings::{Backend, Settings};
-use payment::payout::store::{self, StoreError};
+use payment::payout::store;
 use payment::reconcile::Sources;
-use payment::reconcile::recover::{Evidence, Inquiry, RecoverError, Recovered, Replay, ReplayParts};
+use payment::reconcile::recover::{Evidence, Inquiry, Recovered, Replay, ReplayParts};
 use payment::reconcile::statement::StatedPayments;
 use payment::refund::check_drained;
 use payment::restored::{self, Restored};
@@ -34,7 +37,6 @@ use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
 use world::mutant::{Mutant, armed};
 use world::poll::Poll;
-use world::text::printable;
 
 pub use self::account::{Account, LostWin, UnbookedPurse, UserSum};
 pub use self::directories::check_rehearsal;
@@ -49,7 +51,7 @@ use super::release::{self, Treasury};
 use super::restored::CatchUpStep;
 use super::{Money, deletion};
 use crate::connection::Connected;
-use crate::error::{ErrorKind, OpError, Reason, Result};
+use crate::error::{ErrorKind, OpError, Result};
 use crate::event::amend::{Reinstate, reinstate};
 use crate::event::distribute::BuildDir;
 use crate::security::journal::End;
@@ -69,6 +71,10 @@ pub struct CatchUpOptions {
     pub newest: bool,
     /// True if treasurers go on without what is lost, and write off payments that nothing explains.
     pub accept_loss: bool,
+    /// True if another command runs it first, so that no person has confirmed what it relies on.
+    pub is_unconfirmed: bool,
+    /// True if the back end is not asked, as in a rehearsal. What it has paid then counts as owed.
+    pub skips_back_end: bool,
     pub dry_run: bool,
     pub reason: String,
 }
@@ -110,7 +116,11 @@ fn attempt<'a>(
         check_rehearsal(&connected.cluster, given)?;
         deletion::check_kept(&*sources.kv, account.build).await?;
         let others = directories::others(given, &options.with)?;
-        let Some(restored) = restored::read(&*sources.kv, account.build).await? else {
+        let restored = restored::read(&*sources.kv, account.build).await?;
+        if restored.is_some() || records::event_of(&*sources.kv, account.build).await?.is_none() {
+            ownership::secure(connected, given, &others, options).await?;
+        }
+        let Some(restored) = restored else {
             let build = if options.newest { given.clone() } else { given.newest_logged()? };
             let treasury = treasury_of(connected, sources, &build)?;
             account.dir = build.path;
@@ -147,7 +157,8 @@ fn attempt<'a>(
 /// Returns the treasury of the directory that a catch-up logs in, which need not be the given one.
 fn treasury_of(connected: &Connected, sources: &Sources, build: &BuildDir) -> Result<Treasury> {
     check_rehearsal(&connected.cluster, build)?;
-    let sources = Sources { build_dir: build.path.clone(), ..sources.clone() };
+    let sources =
+        Sources { build_dir: build.path.clone(), records: build.records.clone(), ..sources.clone() };
     Ok(Treasury::with(Money { sources, build: build.clone() }, build))
 }
 
@@ -175,7 +186,7 @@ async fn account_without_books(
         return Err(OpError::new(ErrorKind::NotFound, message));
     }
     let build = treasury.build();
-    directories::gather(build, others)?;
+    directories::gather(build, others).await?;
     let mut evidence = Evidence::open(sources, build.signer)?;
     let slots = build.manifest.slots.iter().map(|slot| (slot.slot, None)).collect();
     account.add_lost(&mut evidence, &slots).await?;
@@ -209,7 +220,7 @@ impl Run<'_> {
     async fn run(&self, others: &[BuildDir], account: &mut Account) -> Result<()> {
         let build = self.treasury.build();
         let money = self.treasury.money();
-        directories::gather(build, others)?;
+        directories::gather(build, others).await?;
         account.holds = Box::pin(self.replay_holds()).await?;
         money.collect_journals(self.connected).await?;
         self.await_queue().await;
@@ -217,6 +228,7 @@ impl Run<'_> {
         let survey = Survey::of(&mut evidence).await?;
         let terms = self.treasury.newest_terms(others).await?;
         account.restored = Some(self.restored.clone());
+        account.has_payouts = terms.is_some();
         account.unlogged = survey.log.unlogged;
         account.was_refunded = survey.log.has_refund;
         if let Some(signed) = &terms {
@@ -239,6 +251,7 @@ impl Run<'_> {
                 Some(signed) => self.with_grant(signed, &survey, &mut evidence, account).await?,
                 None => {
                     account.ended_slots = self.end_slots(&survey).await?;
+                    account.opens = self.book_opens_without_grant(&survey, &mut evidence).await?;
                     self.lift_hold(&survey, account, self.options.newest, false).await?;
                 }
             }
@@ -251,7 +264,16 @@ impl Run<'_> {
             amendments.filter(|it| lost_time.contains(&it.at_ms)).map(|it| it.id).collect();
         let slots = account::slots_at_risk(event.as_ref(), &self.restored);
         account.add_lost(&mut evidence, &slots).await?;
+        account.unfinished_steps = build.unfinished_steps();
         account.add_books(self.kv()).await
+    }
+
+    /// Books the logged opens of a build whose payouts have not begun. Nodes allow that where one treasurer decides.
+    async fn book_opens_without_grant(&self, survey: &Survey, evidence: &mut Evidence<'_>) -> Result<u64> {
+        if survey.log.lost_opens == 0 || self.connected.cluster.treasurers > 1 {
+            return Ok(0);
+        }
+        Ok(evidence.book_opens(&ClusterNodes::new(self.connected, self.id(), 1)).await?)
     }
 
     /// Keeps payers from paying again what a bank has paid before them.
@@ -269,7 +291,7 @@ impl Run<'_> {
         let is_accepted = self.options.accept_loss && self.stated.is_some();
         check_loss_of_bank_orders(terms, is_accepted, now, &build.manifest.timezone)?;
         if !self.options.dry_run {
-            release::TermsFile::of(build).make_final(signed.clone())?;
+            release::TermsFile::of(build).make_final(signed.clone()).await?;
         }
         Ok(())
     }
@@ -336,7 +358,7 @@ impl Run<'_> {
             Err(error) if error.is_unreadable_for_older_node() => ask(None).await?,
             answer => answer?,
         };
-        release::TermsFile::of(build).pin(signed.clone())?;
+        release::TermsFile::of(build).pin(signed.clone()).await?;
         // These packets have passed the limits before, or were paid.
         let releaser = Releaser::new(&build.manifest, key, mandate.ceiling).ignoring_limits();
         let releaser = releaser.keeping(build.payout_log());
@@ -370,7 +392,7 @@ impl Run<'_> {
         let limits = settings.limits();
         let may_have_paid = terms.deadline_ms.plus(CLOCK_MARGIN) > self.restored.saved_ms
             || self.restored.unanswered_since_ms.is_some();
-        let has_payers = terms.backend != Backend::File && may_have_paid;
+        let has_payers = terms.backend != Backend::File && may_have_paid && !self.options.skips_back_end;
         let now = payout::report(self.connected).await?.now_ms;
         let is_past_deadline = now >= terms.deadline_ms;
         if has_payers && self.restored.awaits_back_end() && !self.options.accept_loss && self.stated.is_none()
@@ -422,6 +444,9 @@ impl Run<'_> {
         is_vouched: bool,
         has_unanswered: bool,
     ) -> Result<()> {
+        if survey.log.has_refund && self.restored.is_behind() {
+            refunded::keep_closed(self.connected, self.id(), &self.options.reason).await?;
+        }
         let may_lack_bank_files = self.situation(survey, account).may_lack_bank_files();
         let step = CatchUpStep::Finish {
             is_plan_in_doubt: account.plan_doubt.is_some(),
@@ -431,31 +456,5 @@ impl Run<'_> {
         };
         account.restored = Some(nodes::take(self.connected, self.id(), &step).await?);
         Ok(())
-    }
-}
-
-impl From<RecoverError> for OpError {
-    fn from(error: RecoverError) -> OpError {
-        let kind = match &error {
-            RecoverError::Kv(denied @ KvError::Denied(_)) => return denied.clone().into(),
-            RecoverError::Revoked(_) | RecoverError::Unanswered { .. } => ErrorKind::Refused,
-            RecoverError::NotStated(_) => ErrorKind::Invalid,
-            RecoverError::BackEndDown(_) => ErrorKind::Unavailable,
-            RecoverError::Build(_)
-            | RecoverError::Log(_)
-            | RecoverError::Damaged(_)
-            | RecoverError::NotInPlan(_)
-            | RecoverError::Store(StoreError::Unreadable(_)) => ErrorKind::Unverified,
-            _ => return OpError::repeatable("catching up", error),
-        };
-        let mut failure = OpError::new(kind, printable(&error.to_string()));
-        match error {
-            RecoverError::Revoked(_) | RecoverError::Unanswered { .. } => {
-                failure = failure.because(Reason::RecordsLost)
-            }
-            RecoverError::BackEndDown(_) => failure = failure.because(Reason::BackEndSilent),
-            _ => {}
-        }
-        failure.with_cause(error)
     }
 }

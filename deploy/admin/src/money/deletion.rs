@@ -199,7 +199,7 @@ pub async fn check_kept(kv: &dyn Kv, build: BuildId) -> Result<()> {
     let Some(deleted) = deletion::read(kv, build).await? else { return Ok(()) };
     let message = format!(
         "event {} (build {build}) was deleted: `hongbao event archive --help` names the commands that read it with \
-         --archive. For a new event, build the plan again",
+         --archive. A new event needs a budget and a build of its own",
         deleted.record.event
     );
     Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventDeleted { build }))

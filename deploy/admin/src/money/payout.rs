@@ -128,11 +128,21 @@ pub struct PayoutRequest {
     /// The time for reviews that the approval of a release sets, in place of a longer one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shorter_delay_ms: Option<u64>,
+    /// True if the caller logs to a backup store. A cluster that has one gives no other caller a grant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_logged: bool,
 }
 
 impl PayoutRequest {
     pub fn new(build: BuildId, step: PayoutStep, reason: &str) -> PayoutRequest {
-        PayoutRequest { build, step, reason: reason.to_owned(), revision: None, shorter_delay_ms: None }
+        PayoutRequest {
+            build,
+            step,
+            reason: reason.to_owned(),
+            revision: None,
+            shorter_delay_ms: None,
+            is_logged: false,
+        }
     }
 }
 
@@ -260,6 +270,7 @@ pub async fn request(
 }
 
 pub(crate) async fn send(connected: &Connected, request: PayoutRequest) -> Result<Mandate> {
+    let request = PayoutRequest { is_logged: connected.cluster.backup.is_some(), ..request };
     let answer = connected.call_any(|_| false, Method::POST, "/v1/payouts", json_body(&request)?).await;
     explained(connected, answer).await
 }

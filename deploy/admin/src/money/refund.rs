@@ -98,13 +98,16 @@ impl Money {
         if ended.state != EventState::Ended {
             // Before a second treasurer is asked: an approval is of no use yet.
             self.check_may_end(&ended).await?;
+            self.build.begin_step(connected).await?;
             let request = EventRequest { build: Some(ended.build), ..EventRequest::new(&ended, Step::End) };
             let changed = event::change(connected, request).await?.report.event;
             ended = changed.ok_or_else(OpError::no_active_event)?;
         }
         if !self.is_refunded().await? {
             // A restored cluster must not hand out what the sponsors have got back.
-            self.build.payout_log().keep_refund().context(ErrorKind::Other, "before the refund")?;
+            self.build.begin_step(connected).await?;
+            let kept = self.build.payout_log().keep_refund().await;
+            kept.map_err(|error| OpError::from(error).prefixed("before the refund"))?;
             await_openers(connected, &ended).await;
         }
         let Sources { kv, queue, .. } = &self.sources;

@@ -3,7 +3,7 @@
 //! ```text
 //!   gate --> terms --> grant (two treasurers) --> pin the terms --> credit and release --> give the grant up
 //! ```
-//! Invariants: nothing is released before its terms are in the build directory. Only journals that their nodes
+//! Invariants: nothing is released before its terms are in the build's records. Only journals that their nodes
 //! have endorsed confirm a packet. Every step can be dropped at any moment and begun again; while the grant
 //! lasts, that needs no new approval.
 
@@ -14,6 +14,7 @@ pub mod delay;
 mod ending;
 mod follow_loop;
 pub(crate) mod payable;
+mod recorder;
 pub(super) mod replaced_orders;
 mod revision;
 mod terms;
@@ -242,6 +243,7 @@ impl Treasury {
             let shorter_delay_ms = is_early.then(|| delay::in_ms(delay));
             let request = Request { terms, ceiling, until: None, accept, shorter_delay_ms };
             self.obtain_grant(connected, request, &options.reason).await?;
+            self.log_journals().await?;
             let outcome = self.credit_and_release(report, &options.accept, &releaser, has_credits).await;
             let changes = outcome.iter().flat_map(|it| changes(it.credited, it.released)).collect();
             self.finish(connected, End::of(&outcome, changes)).await;
@@ -293,9 +295,11 @@ impl Treasury {
             }
             self.obtain_grant(connected, request, &options.reason).await?;
 
-            let mut follow_loop = FollowLoop::new(follower, &collector, &self.build, &*clock, &limits);
+            let mut follow_loop = FollowLoop::new(follower, &collector, &self.build, &*clock, &limits)?;
             follow_loop.is_renewed = options.is_renewed;
-            follow_loop.delay_from = (connected.cluster.treasurers > 1).then(|| self.kv());
+            follow_loop.controls = connected.store()?.map(|store| (store, self.kv()));
+            let is_delay_shared = connected.cluster.treasurers > 1 || follow_loop.controls.is_some();
+            follow_loop.delay_from = is_delay_shared.then(|| self.kv());
             let ending = tokio::select! {
                 biased;
                 error = collector.run() => Err(error),
@@ -407,6 +411,8 @@ impl Treasury {
     async fn obtain_grant(&self, connected: &Connected, request: Request, reason: &str) -> Result<()> {
         let Request { terms, ceiling, until, accept, shorter_delay_ms } = request;
         let asked = terms.sign(&self.key()?);
+        self.build.begin_step(connected).await?;
+        self.build.await_snapshot(connected).await?;
         let build = self.build.manifest.build;
         let ask = |accept, shorter_delay_ms| {
             let step =
@@ -421,7 +427,7 @@ impl Treasury {
             answer => answer,
         };
         let mandate = mandate.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
-        self.terms.pin(asked)?;
+        self.terms.pin(asked).await?;
         self.terms.in_force(Some(mandate.signed))?;
         // The approval has set the delay, unless the grant was there before. Then this asks for one.
         match shorter_delay_ms {

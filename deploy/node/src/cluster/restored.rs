@@ -78,7 +78,11 @@ pub(crate) async fn answer(
                 }
             }
         }
-        (["opens"], Some(_)) => enqueue(admin, build, parse_json(body)?).await.map(|()| Value::Null),
+        // Without a mandate no grant exists, so only a lone treasurer may book what the backup store has logged.
+        (["opens"], None) if admin.cluster.treasurers > 1 || !restored.record.is_behind() => {
+            Err(no_grant(build))
+        }
+        (["opens"], _) => enqueue(admin, build, parse_json(body)?).await.map(|()| Value::Null),
         (["orders"], Some(mandate)) => {
             ask(admin, &mandate, parse_json(body)?).await.map(|answers| json!(answers))
         }

@@ -12,6 +12,7 @@
 //! Not here: pinning the groups of a running cluster (`saver.rs`).
 
 mod fence;
+mod overlay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read};
@@ -19,6 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use access::deployed::build_dir;
+use admin::backup::controls::Controls;
 use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
 use admin::connection::Connected;
@@ -248,15 +250,29 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
 /// Writes each group to the new disk of its holder in one zone, and the journals to its first voter's. `now`
 /// must be the same for all zones of the new cluster.
 pub async fn restore(
-    mut source: impl BufRead,
+    source: impl BufRead,
     cluster: &Cluster,
     (disks, zone): (&[NewDisk], ZoneId),
     now: UnixMs,
 ) -> io::Result<()> {
+    restore_with(source, cluster, (disks, zone), now, None).await
+}
+
+/// Does the same, and puts in force the later `controls` that a backup store has logged.
+pub async fn restore_with(
+    mut source: impl BufRead,
+    cluster: &Cluster,
+    (disks, zone): (&[NewDisk], ZoneId),
+    now: UnixMs,
+    controls: Option<&Controls>,
+) -> io::Result<()> {
     let mut snapshot = Snapshot::open(&mut source)?;
     let saved = snapshot.saved();
     let now = now.max(saved);
-    let fence = |txn: &mut Txn<'_>| fence(txn, cluster, saved, now);
+    let fence = |txn: &mut Txn<'_>| match controls {
+        Some(controls) => overlay::around(txn, controls, cluster, now, |txn| fence(txn, cluster, saved, now)),
+        None => fence(txn, cluster, saved, now),
+    };
     for (group, _) in snapshot.groups {
         snapshot.pairs.begin()?;
         let holders = cluster.configured_holders(group);

@@ -224,7 +224,7 @@ async fn check_money(kv: &dyn Kv, manifest: &Manifest, treasurers: u8) -> Result
     let is_over = refund::unpaid(kv, manifest).await? == 0;
     ErrorKind::Refused.unless(!is_over, || {
         let build = manifest.build;
-        format!("build {build} has already run and been refunded: build the plan again")
+        format!("build {build} has already run and been refunded; a new event needs a budget and a build of its own")
     })?;
     let found = records::get::<InstantRecord>(kv, &control::instant_key(manifest.build)).await?;
     let is_loaded = found.is_some_and(|found| found.record.digest == manifest.instant.digest);

@@ -10,6 +10,7 @@ use access::records;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::hold::{HoldRequest, HoldStep, USERS_PER_REQUEST, check_build, check_reason};
 use admin::security::journal;
+use data_encoding::HEXLOWER;
 use kvsvr::api::Kv;
 use payment::payout::command::PurseCommand;
 use payment::payout::held_ids::{self, HeldIds};
@@ -43,7 +44,7 @@ async fn take(admin: &AdminContext, build: BuildId, step: HoldStep, request: Hol
     if !CAMPAIGNS.is_recorded(kv).await? {
         admin.check_campaigns("holds").await?;
     }
-    let HoldRequest { reason, at_ms, users, lasting: is_lasting } = request;
+    let HoldRequest { reason, at_ms, users, lasting: is_lasting, .. } = request;
     let in_every_build = match step.review(&reason, at_ms) {
         Review::Held(hold) if is_lasting => lasting::hold(kv, hold, &users).await?,
         Review::Held(_) => 0,
@@ -93,7 +94,7 @@ fn reviews_in(build: BuildId, review: &Review, users: &[Login]) -> Vec<PurseComm
 
 fn commands(build: BuildId, step: HoldStep, request: &HoldRequest, now: UnixMs) -> Result<Vec<PurseCommand>> {
     check_reason(&request.reason)?;
-    if request.users.len() > USERS_PER_REQUEST {
+    if request.users.len() + request.purses.len() > USERS_PER_REQUEST {
         let message = format!("a request names at most {USERS_PER_REQUEST} users: send several");
         return Err(OpError::new(ErrorKind::Invalid, message));
     }
@@ -101,7 +102,17 @@ fn commands(build: BuildId, step: HoldStep, request: &HoldRequest, now: UnixMs) 
         let message = format!("at_ms lies in the future: this node's time is {}", now.0);
         return Err(OpError::new(ErrorKind::Invalid, message));
     }
-    Ok(reviews_in(build, &step.review(&request.reason, request.at_ms), &request.users))
+    let review = step.review(&request.reason, request.at_ms);
+    let mut commands = reviews_in(build, &review, &request.users);
+    for text in &request.purses {
+        let purse = HEXLOWER.decode(text.as_bytes()).ok().and_then(|bytes| PurseId::from_bytes(&bytes));
+        let Some(purse) = purse.filter(|purse| purse.tag == build.tag() && !request.lasting) else {
+            let message = format!("purses must be those of build {build}, and cannot get a lasting hold");
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        };
+        commands.push(PurseCommand::Review { purse, review: review.clone() });
+    }
+    Ok(commands)
 }
 
 #[cfg(test)]
@@ -113,12 +124,18 @@ mod tests {
     #[test]
     fn a_hold_that_could_not_be_stored_shown_or_lifted_is_refused() {
         let user: Login = "ada".parse().expect("a login");
-        let sound =
-            || HoldRequest { reason: "bot".to_owned(), at_ms: UnixMs(5), users: vec![user], lasting: false };
+        let sound = || HoldRequest {
+            reason: "bot".to_owned(),
+            at_ms: UnixMs(5),
+            users: vec![user],
+            lasting: false,
+            purses: Vec::new(),
+        };
         let is_taken = |request| commands(BUILD, HoldStep::Hold, &request, UnixMs(5)).is_ok();
         assert!(is_taken(sound()));
         assert!(!is_taken(HoldRequest { reason: "红".repeat(101), ..sound() }));
         assert!(!is_taken(HoldRequest { reason: "bot\npaid".to_owned(), ..sound() }));
+        assert!(!is_taken(HoldRequest { purses: vec!["00".repeat(14)], ..sound() }));
         assert!(!is_taken(HoldRequest { at_ms: UnixMs(u64::MAX), ..sound() }));
         assert!(!is_taken(HoldRequest { users: vec![user; USERS_PER_REQUEST + 1], ..sound() }));
     }

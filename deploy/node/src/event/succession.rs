@@ -74,7 +74,7 @@ pub(crate) fn not_closed(active: &EventRecord) -> OpError {
 
 fn check_unended(unended: &[EventRecord], next: &EventRecord) -> Result<()> {
     ErrorKind::Refused.unless(unended.iter().all(|event| event.build != next.build), || {
-        format!("build {} has already run, and a past event cannot reopen: build the plan again", next.build)
+        format!("build {} has already run, and a past event cannot reopen; a new event needs a budget and a build of its own", next.build)
     })?;
     if unended.len() > UNENDED_MAX {
         let oldest = title_of(&unended[0]);

@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
 use access::records;
 use futures_util::future::BoxFuture;
@@ -103,11 +102,11 @@ impl Recovery<'_> {
         self.write(&self.out.join("manifest.json.sig"), signed.signature.as_bytes())?;
         self.write(&self.out.join("manifest.json"), signed.manifest.as_bytes())?;
 
-        let build = BuildDir::load(Arc::clone(&backup.disk), self.out)?;
-        build.note_begun();
+        let build = backup.load_relative(self.out)?;
+        build.note_begun().await;
         let mut directories = Directories::around(&build, std::slice::from_ref(&backup.path))?;
         directories.log.observe(self.event);
-        directories.save()?;
+        directories.save().await?;
         disk.remove(&self.out.join(UNFINISHED)).context(ErrorKind::Other, &doing)?;
         Ok(Recovered { build, fetched_files, missing })
     }

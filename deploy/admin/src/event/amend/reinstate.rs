@@ -185,7 +185,7 @@ async fn repeat_switches(
             .push("the amended script's windows are not scheduled: check `hongbao rules show`".to_owned());
         directories.log.asked.clear();
         directories.log.observe(&request.lost);
-        directories.save()?;
+        directories.save().await?;
     }
     Ok(result)
 }

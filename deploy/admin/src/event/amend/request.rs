@@ -90,7 +90,7 @@ pub async fn push_base(connected: &Connected, build: &BuildDir) -> Result<()> {
     Ok(())
 }
 
-/// Switches the event to the amendment in `build`, or back, and logs that in the build's directories. Fails as
+/// Switches the event to the amendment in `build`, or back, and logs that in the build's records. Fails as
 /// [`amend`] does.
 pub fn switch<'a>(
     connected: &'a Connected,
@@ -102,9 +102,10 @@ pub fn switch<'a>(
             return amend(connected, request).await;
         };
         let asked = Switch { undo: request.undo, ..forward };
+        build.begin_step(connected).await?;
         let mut directories = Directories::around(build, &[])?;
         let is_first_attempt = directories.log.asked.insert(asked);
-        directories.save()?;
+        directories.save().await?;
         let mut answer = amend(connected, request).await;
         let log = &mut directories.log;
         match &answer {
@@ -116,8 +117,10 @@ pub fn switch<'a>(
             Err(error) if error.kind == ErrorKind::Unknown || !is_first_attempt => {}
             Err(_) => log.asked.retain(|other| *other != asked),
         }
-        if let (Err(error), Ok(outcome)) = (directories.save(), &mut answer) {
-            outcome.warnings.push(format!("{error}; repeat the command, because a restore needs that file"));
+        if let (Err(error), Ok(outcome)) = (directories.save().await, &mut answer) {
+            outcome
+                .warnings
+                .push(format!("{error}; repeat the command, because a restore needs that record"));
         }
         answer
     })

@@ -3,14 +3,15 @@
 //! ```text
 //!   BUILD/switches.json    {"format":1,"event":{…},"asked":[…],"planned":[…],"directories":[…]}
 //! ```
-//! Every directory of the build that can be found gets the same log, so an old one knows of its successors.
+//! Every directory of the build that can be found gets the same log, so an old one knows of its successors. A
+//! backup store keeps one log for all of them.
 //!
 //! Invariant: a switch is logged before it is requested. It stays in `asked` while its outcome is unknown.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use ticket::amendment::AmendmentId;
 use ticket::control::{EventRecord, FORMAT, decode, encode};
@@ -63,13 +64,17 @@ pub(super) struct SwitchLog {
 
 impl SwitchLog {
     fn read(build: &BuildDir) -> Result<SwitchLog> {
-        if !is_logged(build) {
-            return Ok(SwitchLog::default());
-        }
-        let path = build.path.join(FILE_NAME);
+        let path = build.records.path().join(FILE_NAME);
         let doing = format!("reading {} (every directory of the build has a copy)", path.display());
-        let bytes = build.disk.read(&path).context(ErrorKind::Other, &doing)?;
-        decode(FILE_NAME, &bytes).context(ErrorKind::Unverified, &doing)
+        let mut log = SwitchLog::default();
+        for bytes in build.records.note_versions(FILE_NAME).context(ErrorKind::Other, &doing)? {
+            log.merge(decode(FILE_NAME, &bytes).context(ErrorKind::Unverified, &doing)?);
+        }
+        // No directory can deploy an amendment without the store's knowing.
+        if build.records.is_in_store() {
+            log.planned.clear();
+        }
+        Ok(log)
     }
 
     /// Takes in a record of the event, unless a later one is known.
@@ -91,7 +96,7 @@ impl SwitchLog {
 }
 
 fn is_logged(build: &BuildDir) -> bool {
-    build.disk.exists(&build.path.join(FILE_NAME))
+    build.records.is_in_store() || build.records.has_note(FILE_NAME)
 }
 
 /// The directories of one build that can be found, and what their logs say together.
@@ -136,15 +141,13 @@ impl Directories {
     }
 
     /// Writes the log to every directory. Only the caller's own has to be writable.
-    pub fn save(&mut self) -> Result<()> {
+    pub async fn save(&mut self) -> Result<()> {
         self.log.format = FORMAT;
         let bytes = encode(&self.log);
         for (place, build) in self.found.iter().enumerate() {
-            let path = build.path.join(FILE_NAME);
-            let written = build.disk.publish(&path, &bytes);
-            match written.context(ErrorKind::Other, format_args!("writing {}", path.display())) {
+            match build.records.set_note(FILE_NAME, &bytes).await {
                 Ok(()) => {}
-                Err(error) if place == 0 => return Err(error),
+                Err(error) if place == 0 => return Err(error.into()),
                 Err(error) => tracing::warn!("{error}"),
             }
         }
@@ -163,7 +166,7 @@ fn load_relative(own: &BuildDir, path: &Path) -> Option<BuildDir> {
     if signer != own.signer || path.to_string_lossy().ends_with(PARTIAL_SUFFIX) {
         return None;
     }
-    BuildDir::load(Arc::clone(&own.disk), path).ok()
+    own.load_relative(path).ok()
 }
 
 impl BuildDir {
@@ -178,13 +181,20 @@ impl BuildDir {
     }
 }
 
-/// Logs that `amended` was just planned from `base`, and is not deployed.
+/// Logs that `amended` was just planned from `base`, and is not deployed. A backup store needs no such note.
 pub fn note_planned(base: &BuildDir, amended: &BuildDir) -> Result<()> {
-    let Some(switch) = Switch::to(amended) else { return Ok(()) };
+    let Some(switch) = Switch::to(amended).filter(|_| !base.records.is_in_store()) else { return Ok(()) };
     let mut directories = Directories::around(amended, std::slice::from_ref(&base.path))?;
     directories.log.asked.remove(&switch);
     directories.log.planned.insert(switch);
-    directories.save()
+    directories.save().now_or_never().expect("a directory is written without waiting")
+}
+
+/// Adds a record of the build's event to its log of switches, unless that has a later one.
+pub async fn note_event(build: &BuildDir, event: &EventRecord) -> Result<()> {
+    let mut directories = Directories::around(build, &[])?;
+    directories.log.observe(event);
+    directories.save().await
 }
 
 #[cfg(test)]

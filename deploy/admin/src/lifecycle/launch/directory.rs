@@ -57,8 +57,9 @@ pub async fn load_existing(
     dir: &Path,
 ) -> Result<Option<BuildDir>> {
     if disk.exists(&dir.join("manifest.json")) {
-        let named = BuildDir::load(disk, dir)?;
-        return named.newest(connected).await.map(Some);
+        let named = BuildDir::load(disk, dir)?.attach(connected);
+        named.refresh(connected).await;
+        return named.newest_from_store(connected).await.map(Some);
     }
     let is_empty = disk.list(dir).is_ok_and(|names| names.is_empty());
     if disk.exists(dir) && !is_empty {
@@ -131,7 +132,8 @@ fn explain(refusal: Refusal, dir: &Path, build: &BuildDir) -> OpError {
         Refusal::MayHaveRun => (
             ErrorKind::Conflict,
             format!(
-                "{} was built from other inputs, and its event may have run: name a new directory with --build",
+                "{} was built from other inputs, and its event may have run and spent its budget. Only for another \
+                 event, name a new directory with --build",
                 build.path.display()
             ),
         ),

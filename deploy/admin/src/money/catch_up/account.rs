@@ -69,10 +69,16 @@ pub struct Account {
     /// The packets that this run has released again.
     #[serde(with = "PacketTally")]
     pub released: Tally,
+    /// The number of opens that this run has booked again, and that are not released.
+    pub opens: u64,
+    /// The steps that had begun, and whose results the backup store lacks.
+    pub unfinished_steps: Vec<String>,
     #[serde(rename = "paid_fen")]
     pub paid: Fen,
     #[serde(rename = "lapsed_fen")]
     pub lapsed: Fen,
+    /// True if the build's payouts have begun. They stay paused.
+    pub has_payouts: bool,
     /// The build's payouts afterwards.
     pub sums: Sums,
     pub lost: Vec<LostWin>,
@@ -88,6 +94,9 @@ pub struct Account {
     pub was_refunded: bool,
     /// Other builds that have not caught up.
     pub still_behind: Vec<Restored>,
+    /// The ids of the lost wins' users that a logged open has.
+    #[serde(skip)]
+    logged_users: BTreeMap<UserId, Login>,
 }
 
 /// The slots whose opens may be lost, each with the time until which its tickets open.
@@ -102,11 +111,15 @@ impl Account {
     /// Describes what this run has booked, for a person and for the journal.
     pub fn changes(&self) -> Vec<String> {
         let noun = if self.released.count == 1 { "packet" } else { "packets" };
-        vec![
+        let mut changes = vec![
             format!("released again: {} {noun} of {} yuan", self.released.count, self.released.fen),
             format!("booked as paid: {} yuan", self.paid),
             format!("booked as lapsed: {} yuan", self.lapsed),
-        ]
+        ];
+        changes.extend(
+            (self.opens > 0).then(|| format!("opens booked again, not yet released: {}", self.opens)),
+        );
+        changes
     }
 
     /// Looks up the ids of the users whose wins are lost. A name is known only from another of the user's packets.
@@ -116,11 +129,13 @@ impl Account {
             users.partition(|user| user.0 < PLAIN_NUMBERS);
         let mut ids = payment::trace::logins(kv, &others).await?;
         ids.extend(plain.into_iter().map(|user| (user, Login::Number(user))));
+        ids.extend(&self.logged_users);
         Ok(UserIds(ids))
     }
 
     pub(super) fn add_recovered(&mut self, recovered: Recovered, before: Sums, after: Sums) {
         self.released = recovered.released;
+        self.opens = recovered.opens;
         self.paid = after.paid.checked_sub(before.paid).unwrap_or_default();
         self.lapsed = after.lapsed.checked_sub(before.lapsed).unwrap_or_default();
         self.written_off
@@ -140,6 +155,11 @@ impl Account {
         };
         evidence.each_win(&mut add).await?;
         self.lost.sort_by_key(|win| (win.user, win.packet));
+        let users: BTreeSet<UserId> = self.lost.iter().map(|win| win.user).collect();
+        if !users.is_empty() {
+            let opens = evidence.logged_opens()?.into_iter().filter(|row| users.contains(&row.user));
+            self.logged_users = opens.map(|row| (row.user, row.login())).collect();
+        }
         Ok(())
     }
 

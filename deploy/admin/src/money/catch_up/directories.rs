@@ -4,7 +4,6 @@
 
 use std::io;
 use std::path::{self, Path, PathBuf};
-use std::sync::Arc;
 
 use payment::reconcile::recover::RecoverError;
 use ticket::journal::{publish_chunk, stored_chunks};
@@ -20,6 +19,9 @@ const DEV_CLUSTER: &str = "dev";
 pub fn check_rehearsal(cluster: &Cluster, build: &BuildDir) -> Result<()> {
     let home = cluster.nodes.first().and_then(|node| node.data_dir.parent());
     let Some(home) = home.filter(|_| cluster.name == DEV_CLUSTER) else { return Ok(()) };
+    if build.records.is_in_store() {
+        return Ok(());
+    }
     let begun_in = others(build, &[])?.iter().chain([build]).find_map(BuildDir::begun_in);
     check_copy(begun_in.as_deref(), &build.path, home)
 }
@@ -45,7 +47,7 @@ fn check_copy(begun_in: Option<&str>, dir: &Path, home: &Path) -> Result<()> {
 
 /// Returns the build's directories: this one, those beside it, and the `named` ones.
 pub(super) fn others(build: &BuildDir, named: &[PathBuf]) -> Result<Vec<BuildDir>> {
-    let load = |dir: &PathBuf| BuildDir::load(Arc::clone(&build.disk), dir);
+    let load = |dir: &PathBuf| build.load_relative(dir);
     let is_own =
         |other: &BuildDir| other.manifest.build == build.manifest.build && other.signer == build.signer;
     let mut found: Vec<BuildDir> =
@@ -68,10 +70,10 @@ pub(super) fn others(build: &BuildDir, named: &[PathBuf]) -> Result<Vec<BuildDir
 }
 
 /// Copies the payout logs and the journals of `others` into a directory.
-pub(super) fn gather(build: &BuildDir, others: &[BuildDir]) -> Result<()> {
-    for other in others {
-        build.payout_log().merge(&other.payout_log()).map_err(RecoverError::from)?;
-        crate::money::cash::merge(build, other)?;
+pub(super) async fn gather(build: &BuildDir, others: &[BuildDir]) -> Result<()> {
+    for other in others.iter().filter(|other| !other.records.is_in_store()) {
+        build.payout_log().merge(&other.payout_log()).await.map_err(RecoverError::from)?;
+        crate::money::cash::merge(build, other).await?;
         let doing = format!("copying the journals of {} to {}", other.path.display(), build.path.display());
         copy_journals(other, build).context(ErrorKind::Other, doing)?;
     }

@@ -1,4 +1,4 @@
-//! Numbers the files for a bank, and keeps each in the build directory so that it can be written again.
+//! Numbers the files for a bank, and keeps each with the build's records so that it can be written again.
 //!
 //! ```text
 //!   entry "export" --> orders --> bank-files/<time> --> entry "bank file" --> copy to --out
@@ -17,6 +17,7 @@ use payment::payout::id::OrderId;
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
 use payment::payout::store::{self, Purses};
+use payment::records::Change;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::money::Tally;
@@ -62,14 +63,14 @@ impl Seen {
 }
 
 /// Returns the mark which says that the file with this digest has not reached its `--out` yet.
-fn undelivered_mark(build: &BuildDir, digest: Digest) -> PathBuf {
-    build.path.join(FOLDER).join(format!("{digest}.undelivered"))
+fn undelivered_mark(digest: Digest) -> String {
+    format!("{FOLDER}/{digest}.undelivered")
 }
 
 /// Finds a bank file in any directory of its build.
 fn find(build: &BuildDir, file: BankFile) -> Result<PathBuf> {
     for dir in build.editions()? {
-        let folder = dir.path.join(FOLDER);
+        let folder = dir.records.path().join(FOLDER);
         let mut paths =
             dir.disk.list(&folder).unwrap_or_default().into_iter().rev().map(|name| folder.join(name));
         if let Some(path) = paths.find(|path| signature::digest(&*dir.disk, path).ok() == Some(file.digest)) {
@@ -79,7 +80,7 @@ fn find(build: &BuildDir, file: BankFile) -> Result<PathBuf> {
     let message = format!(
         "bank file {} is not in {}: use the build directory from which it was exported",
         file.number,
-        build.path.join(FOLDER).display()
+        build.records.path().join(FOLDER).display()
     );
     Err(OpError::new(ErrorKind::NotFound, message))
 }
@@ -95,7 +96,7 @@ pub(crate) async fn has_unsent_orders(
     let unwritten = book.unwritten_orders(restored_ms);
     let omitted = book.omitted_orders(restored_ms);
     let is_undelivered =
-        |file: &BankFile| directory.is_some_and(|dir| dir.disk.exists(&undelivered_mark(dir, file.digest)));
+        |file: &BankFile| directory.is_some_and(|dir| dir.records.has_note(&undelivered_mark(file.digest)));
     let undelivered = book.bank_files().last().filter(is_undelivered);
     if unwritten.is_empty() && omitted.is_empty() && undelivered.is_none() {
         return Ok(false);
@@ -118,7 +119,7 @@ impl PayoutSession<'_> {
     /// Returns the place in the build directory for this export's file, with the extension of `out`.
     pub(super) fn kept_path(&self, out: &Path) -> PathBuf {
         let name = self.purses.now().0.to_string();
-        self.build.path.join(FOLDER).join(name).with_extension(out.extension().unwrap_or_default())
+        self.build.records.path().join(FOLDER).join(name).with_extension(out.extension().unwrap_or_default())
     }
 
     /// Returns the number of the next file; `None` while a node has no cash book. Refuses while an earlier file
@@ -158,7 +159,7 @@ impl PayoutSession<'_> {
     }
 
     fn is_undelivered(&self, file: BankFile) -> bool {
-        self.build.disk.exists(&undelivered_mark(self.build, file.digest))
+        self.build.records.has_note(&undelivered_mark(file.digest))
     }
 
     pub(super) async fn note(&self, fact: Fact) -> Result<()> {
@@ -207,25 +208,25 @@ impl PayoutSession<'_> {
             })
             .await?;
         }
-        let mark = undelivered_mark(self.build, digest);
-        self.build
-            .disk
-            .publish(&mark, b"")
-            .context(ErrorKind::Other, format_args!("writing {}", mark.display()))?;
+        let records = &self.build.records;
+        let mut changes = Vec::new();
+        if records.is_in_store() {
+            let name = format!("{FOLDER}/{}", kept.file_name().unwrap_or_default().display());
+            changes.push(Change::File { bytes: records.read_file(&name)?, name });
+        }
+        changes.push(Change::Note { name: undelivered_mark(digest), bytes: Vec::new() });
+        records.write(changes).await?;
         self.note(Fact::BankFile(seen.file(number, digest))).await?;
         self.treasury.copy_cash_book().await
     }
 
     /// Copies a kept file to `out`, and signs it there. Returns its digest.
-    pub(super) fn deliver(&self, kept: &Path, out: &Path, key: &SigningKey) -> Result<Digest> {
+    pub(super) async fn deliver(&self, kept: &Path, out: &Path, key: &SigningKey) -> Result<Digest> {
         let disk = &*self.build.disk;
         let bytes = disk.read(kept).context(ErrorKind::Other, format_args!("reading {}", kept.display()))?;
         disk.publish(out, &bytes).context(ErrorKind::Other, format_args!("writing {}", out.display()))?;
         let digest = seal::sign(disk, out, key)?;
-        let mark = undelivered_mark(self.build, digest);
-        if disk.exists(&mark) {
-            disk.remove(&mark).context(ErrorKind::Other, format_args!("removing {}", mark.display()))?;
-        }
+        self.build.records.remove_note(&undelivered_mark(digest)).await?;
         Ok(digest)
     }
 
@@ -266,11 +267,12 @@ impl PayoutSession<'_> {
     pub async fn export_again(&self, file: BankFile, out: &Path) -> Result<()> {
         let key = self.treasury.key()?;
         let kept = find(self.build, file)?;
+        self.build.begin_step(self.connected).await?;
         if self.is_undelivered(file) {
-            return self.deliver(&kept, out, &key).map(drop);
+            return self.deliver(&kept, out, &key).await.map(drop);
         }
         self.request(PayoutStep::ExportAgain { new: Tally::default(), repeated: file.orders }).await?;
-        let outcome = self.deliver(&kept, out, &key);
+        let outcome = self.deliver(&kept, out, &key).await;
         self.finish(Scope::Export, &outcome, |_| vec![format!("bank file {} written again", file.number)])
             .await;
         outcome.map(drop)

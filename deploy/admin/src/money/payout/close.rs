@@ -60,6 +60,12 @@ impl PayoutSession<'_> {
 
     /// Closes the planned orders, and returns those that had not changed since. `Refused` until it is approved.
     pub async fn close(&self, plan: &ClosePlan) -> Result<Tally> {
+        self.build
+            .take_logged(self.connected, "`hongbao payout close`", Box::pin(self.close_and_log(plan)))
+            .await
+    }
+
+    async fn close_and_log(&self, plan: &ClosePlan) -> Result<Tally> {
         let closed = if plan.outlook.due.count > 0 { self.close_due(plan).await? } else { Tally::default() };
         // A smaller order needs no image, because the back end knows it under the same id.
         if plan.maximum().is_none() {

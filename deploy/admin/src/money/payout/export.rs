@@ -47,7 +47,7 @@ impl ExportPlan {
         self.number
     }
 
-    /// Creates the folder in the build directory that keeps the file, and returns the file's place there.
+    /// Creates the folder of the build's records that keeps the file, and returns the file's place there.
     pub fn kept_path(&self, disk: &dyn Disk) -> Result<&Path> {
         let folder = self.kept_path.parent().expect("it lies in the build directory");
         disk.create_dir_all(folder)
@@ -144,6 +144,7 @@ impl PayoutSession<'_> {
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
         let writable = self.build.disk.draft(&plan.path).map(drop);
         writable.context(ErrorKind::Other, format_args!("writing {}", plan.path.display()))?;
+        self.build.begin_step(self.connected).await?;
         if plan.has_orders() {
             let ExportOutlook { new, repeated, .. } = plan.outlook;
             // Nodes of version 0.2.0 can only name the whole file.
@@ -200,7 +201,7 @@ impl PayoutSession<'_> {
         if let Some(number) = plan.number {
             self.number(number, &plan.kept_path, &seen, omitted).await?;
         }
-        let digest = self.deliver(&plan.kept_path, &plan.path, key)?;
+        let digest = self.deliver(&plan.kept_path, &plan.path, key).await?;
         Ok(SignedFile { new, repeated, digest })
     }
 }

@@ -3,12 +3,14 @@
 //! ```text
 //!   for each batch of users:  read their reviews --> a control node stores a later one --> payout log
 //! ```
-//! Invariant: a step succeeds only after the books and the build directory have it. A refused one is not logged,
-//! so no restore puts it in force.
+//! Invariant: a step succeeds only after the books have it, and so does a build directory that keeps the log. It
+//! never waits for a backup store, which gets it before the next release. A refused step is not logged, so no restore
+//! puts it in force.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use futures_util::future::{BoxFuture, try_join_all};
 use http::Method;
 use kvsvr::api::Kv;
@@ -16,7 +18,7 @@ use payment::cash::{CashBook, Way};
 use payment::payout::file::LeftOut;
 use payment::payout::id::PurseId;
 use payment::payout::lasting;
-use payment::payout::log::Reviews;
+use payment::payout::log::{Reviews, SweptReviews};
 use payment::payout::purse::Purse;
 use payment::payout::purse::hold::{Hold, REASON_BYTES_MAX, Review};
 use payment::payout::store;
@@ -28,6 +30,7 @@ use ticket::money::{self, Fen, Tally};
 use ticket::user::Login;
 use world::UnixMs;
 
+use crate::backup::controls::{self, Look};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
@@ -44,6 +47,7 @@ const WORK_PER_USER: Duration = Duration::from_micros(500);
 pub const PENDING_USERS_MAX: usize = 1_000;
 const PENDING_USERS_AT_ONCE: usize = 32;
 const PENDING_WITHIN: Duration = Duration::from_secs(10);
+const LOGGED_WITHIN: Duration = Duration::from_secs(1);
 const NOT_UPGRADED: &str = "not all nodes run a version of hongbao with holds: upgrade them first; `hongbao \
                             payout pause` stops all payments meanwhile";
 
@@ -58,6 +62,9 @@ pub struct HoldRequest {
     /// True for a hold that also applies to every other build, until it is lifted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lasting: bool,
+    /// Further users, by the ids of their purses in hexadecimal. A catch-up may know no more of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub purses: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -286,8 +293,18 @@ impl Holds<'_> {
                 taken.map_err(|error| unfinished(error, done, users.len()))?;
                 tell(report.users);
             }
+            self.offer_to_store().await;
             Ok(report)
         })
+    }
+
+    /// Logs the holds, if this machine can do that at once.
+    async fn offer_to_store(&self) {
+        if let Ok(Some(store)) = self.connected.store() {
+            // Otherwise the treasury does it, or the next step that moves money.
+            let _ = tokio::time::timeout(LOGGED_WITHIN, controls::keep(&store, self.kv, Look::AfterCommands))
+                .await;
+        }
     }
 
     async fn take_batch(
@@ -308,9 +325,11 @@ impl Holds<'_> {
         }
         let is_lasting = step == HoldStep::HoldLasting;
         self.send(&review, users, reason, is_lasting).await?;
-        let kept =
-            self.build.payout_log().keep_reviews(Reviews { review, users: users.to_vec(), is_lasting });
-        kept.context(ErrorKind::Other, "the books have this step, but the build directory lacks it")?;
+        if !self.build.records.is_in_store() {
+            let reviews = Reviews { review, users: users.to_vec(), is_lasting };
+            let kept = self.build.payout_log().keep_reviews(reviews).await;
+            kept.context(ErrorKind::Other, "the books have this step, but the build directory lacks it")?;
+        }
         if step != HoldStep::Lift {
             self.count_money(&ids, report).await?;
         }
@@ -332,13 +351,19 @@ impl Holds<'_> {
     }
 
     async fn send(&self, review: &Review, users: &[Login], reason: &str, lasting: bool) -> Result<()> {
+        let reason = reason.to_owned();
+        let request =
+            HoldRequest { reason, at_ms: review.at(), users: users.to_vec(), lasting, purses: Vec::new() };
+        self.post(review, &request).await
+    }
+
+    async fn post(&self, review: &Review, request: &HoldRequest) -> Result<()> {
         let below = if review.hold().is_some() { "" } else { "/lift" };
         let path = format!("/v1/builds/{}/holds{below}", self.id());
-        let request =
-            HoldRequest { reason: reason.to_owned(), at_ms: review.at(), users: users.to_vec(), lasting };
-        let work = WORK_PER_USER.saturating_mul(u32::try_from(users.len()).unwrap_or(u32::MAX));
+        let users = request.users.len() + request.purses.len();
+        let work = WORK_PER_USER.saturating_mul(u32::try_from(users).unwrap_or(u32::MAX));
         let answer: Result<()> =
-            self.connected.call_any_for(work, Method::POST, &path, json_body(&request)?).await;
+            self.connected.call_any_for(work, Method::POST, &path, json_body(request)?).await;
         answer.map_err(|error| match error.kind {
             // The build exists, so it is the endpoint that the node lacks.
             ErrorKind::NotFound => OpError::new(ErrorKind::Refused, NOT_UPGRADED).with_cause(error),
@@ -359,19 +384,37 @@ impl Holds<'_> {
             if dry_run {
                 continue;
             }
-            let reason = review.hold().map_or("catching up after a restore", |hold| hold.reason.as_str());
+            let reason = replayed_reason(&review);
             // This build may have a lasting hold that the others lack.
             let unsent = if is_lasting { users } else { missing };
             for some in unsent.chunks(USERS_PER_REQUEST) {
                 self.send(&review, some, reason, is_lasting).await?;
             }
         }
+        for entry in log.swept()? {
+            let SweptReviews { review, purses } = entry?;
+            let stored = store::reviews(self.kv, &purses).await.map_err(store_error)?;
+            let missing = outdated(&review, &purses, &stored);
+            let count = if review.hold().is_some() { &mut replayed.held } else { &mut replayed.lifted };
+            *count += missing.len() as u64;
+            for some in missing.chunks(USERS_PER_REQUEST).filter(|_| !dry_run) {
+                let purses = some.iter().map(|purse| HEXLOWER.encode(&purse.to_bytes())).collect();
+                let reason = replayed_reason(&review).to_owned();
+                let request =
+                    HoldRequest { reason, at_ms: review.at(), users: Vec::new(), lasting: false, purses };
+                self.post(&review, &request).await?;
+            }
+        }
         Ok(replayed)
     }
 }
 
+fn replayed_reason(review: &Review) -> &str {
+    review.hold().map_or("catching up after a restore", |hold| hold.reason.as_str())
+}
+
 /// Returns the users whose stored reviews are older than this one.
-fn outdated(review: &Review, users: &[Login], stored: &[Option<Review>]) -> Vec<Login> {
+fn outdated<T: Copy>(review: &Review, users: &[T], stored: &[Option<Review>]) -> Vec<T> {
     let pairs = users.iter().copied().zip(stored);
     pairs.filter(|(_, stored)| review.supersedes(stored.as_ref())).map(|(user, _)| user).collect()
 }

@@ -93,10 +93,14 @@ impl PayoutSession<'_> {
 
     /// Books the file's new results, if it has any. `Refused` until they are approved.
     pub async fn import(&self, plan: &ImportPlan) -> Result<()> {
-        if plan.changes_books() {
-            self.book(plan).await?;
-        }
-        self.keep_images(&|purse: &Purse| plan.import.names(purse.id())).await
+        let work = async {
+            if plan.changes_books() {
+                self.book(plan).await?;
+            }
+            self.keep_images(&|purse: &Purse| plan.import.names(purse.id())).await
+        };
+        let description = format!("`hongbao payout import` of the file with the digest {}", plan.digest);
+        self.build.take_logged(self.connected, &description, Box::pin(work)).await
     }
 
     async fn book(&self, plan: &ImportPlan) -> Result<()> {

@@ -29,6 +29,10 @@ impl PayoutSession<'_> {
     /// Lets the planned money lapse, and returns what has: less, if purses have changed since. `Refused` until
     /// it is approved.
     pub async fn lapse(&self, plan: &LapseOutlook) -> Result<Tally> {
+        self.build.take_logged(self.connected, "`hongbao payout lapse`", Box::pin(self.lapse_due(plan))).await
+    }
+
+    async fn lapse_due(&self, plan: &LapseOutlook) -> Result<Tally> {
         if plan.due.count == 0 {
             self.keep_images(&has_lapsed).await?;
             return Ok(Tally::default());

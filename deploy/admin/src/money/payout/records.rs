@@ -1,22 +1,20 @@
 //! The records beside the books that a treasurer's step reads or writes: of the upgrade, and the payout log.
 //!
-//! Invariant: a step succeeds only after the build directory has what it changed, so a restore loses none.
+//! Invariant: a step succeeds only after the payout log has what it changed, so a restore loses none.
 
 use payment::payout::purse::Purse;
 use payment::payout::store::NOT_UPGRADED;
 
 use super::session::PayoutSession;
-use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 
 impl PayoutSession<'_> {
     /// Copies the purses that a step has touched to the payout log.
     pub(super) async fn keep_images(&self, is_touched: &(dyn Fn(&Purse) -> bool + Sync)) -> Result<()> {
         let log = self.build.payout_log();
         let kept = self.purses.keep_images(&log, is_touched).await.map_err(|error| self.failure(error))?;
-        kept.context(
-            ErrorKind::Other,
-            "the books have this step, but the build directory lacks it; repeat the command",
-        )
+        let gap = "the books have this step, but the payout log lacks it; repeat the command";
+        kept.map_err(|error| OpError::from(error).prefixed(gap))
     }
 
     /// Refuses to dispose of money that a bank may have paid after the snapshot.

@@ -68,7 +68,7 @@ impl<'a> PayoutSession<'a> {
         local_time(at, &self.build.manifest.timezone)
     }
 
-    /// Takes a step. If it relies on the deadline, the build directory notes that this is final.
+    /// Takes a step. If it relies on the deadline, the build's records note that this is final.
     pub(super) async fn request(&self, step: PayoutStep) -> Result<()> {
         let relies_on_deadline = match step {
             PayoutStep::Finish { .. } | PayoutStep::Reduce { .. } => false,
@@ -77,7 +77,7 @@ impl<'a> PayoutSession<'a> {
         };
         let mandate = payout::request(self.connected, self.build.manifest.build, step, self.reason).await?;
         if relies_on_deadline {
-            TermsFile::of(self.build).make_final(mandate.signed)?;
+            TermsFile::of(self.build).make_final(mandate.signed).await?;
         }
         Ok(())
     }

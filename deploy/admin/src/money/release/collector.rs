@@ -1,4 +1,4 @@
-//! Copies new chunks of the journals of issue to the build directory, while the event runs.
+//! Copies new chunks of the journals of issue to this machine, while the event runs.
 //!
 //! A list of all chunks grows with the event. But a process numbers its chunks, so each node is simply asked
 //! for the next one. Lists are fetched at the start and at the end, rarely in between, and while a node does
@@ -68,8 +68,8 @@ type Cursors = BTreeMap<Owner, Option<u32>>;
 impl<'a> Collector<'a> {
     /// Creates a collector that first hands out the chunks in the build directory.
     pub fn open(connected: &Connected, kv: &'a dyn Kv, build: &'a BuildDir) -> Result<Collector<'a>> {
-        let stored =
-            stored_chunks(&*build.disk, &build.path).context(ErrorKind::Other, "listing the journals")?;
+        let stored = stored_chunks(&*build.disk, build.records.path())
+            .context(ErrorKind::Other, "listing the journals")?;
         let mut new: Vec<ChunkName> = stored.iter().copied().collect();
         // Roughly the order in which they were written.
         new.sort_by_key(|name| (name.issuer.boot_epoch, name.number));
@@ -231,7 +231,7 @@ impl<'a> Collector<'a> {
             sleep(WRITTEN_WITHIN).await;
         }
         if !self.state.lock().stored.contains(&name) {
-            let path = name.path_in(&self.build.path);
+            let path = name.path_in(self.build.records.path());
             let published = publish(self.build, name, bytes).await;
             published.context(ErrorKind::Other, format_args!("writing {}", path.display()))?;
             let mut state = self.state.lock();
@@ -247,7 +247,7 @@ impl<'a> Collector<'a> {
 /// wait for a sync. The simulator has no threads.
 async fn publish(build: &BuildDir, name: ChunkName, bytes: Bytes) -> io::Result<()> {
     let disk = Arc::clone(&build.disk);
-    let dir = build.path.clone();
+    let dir = build.records.path().to_owned();
     let write = move || {
         let attempt = || publish_chunk(&*disk, &dir, name, &bytes);
         // The first attempt fails if another command collects the same chunk at the same moment.

@@ -8,7 +8,6 @@
 //!
 //! Invariant: a follower releases nothing before its delay is remembered.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use access::records::{self, Update, Versioned};
@@ -24,13 +23,13 @@ use world::UnixMs;
 
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::event::distribute::BuildDir;
 use crate::money::Money;
 use crate::security::journal;
 use crate::security::people::MoneyStep;
 use crate::text::{local_time, span};
 
-const FILE: &str = "delay.json";
+/// Amendments inherit its folder.
+const FILE: &str = "payouts/delay.json";
 /// Attempts while other nodes change the record at the same time.
 const ATTEMPTS_MAX: u32 = 8;
 /// Revision by which a request says that a build has no record.
@@ -49,30 +48,8 @@ pub fn key(build: BuildId) -> String {
     format!("hongbao/delay/{build}")
 }
 
-/// Returns the file's folder, which amendments inherit.
-fn folder(build: &BuildDir) -> PathBuf {
-    build.path.join("payouts")
-}
-
 pub(crate) fn in_ms(delay: Duration) -> u64 {
     u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn read_file(build: &BuildDir) -> Result<DelayRecord> {
-    let path = folder(build).join(FILE);
-    if !build.disk.exists(&path) {
-        return Ok(DelayRecord::default());
-    }
-    let doing = format!("reading {} (restore it, or delete it and give --delay)", path.display());
-    let bytes = build.disk.read(&path).context(ErrorKind::Other, &doing)?;
-    decode(FILE, &bytes).context(ErrorKind::Unverified, &doing)
-}
-
-fn write_file(build: &BuildDir, record: DelayRecord) -> Result<()> {
-    let path = folder(build).join(FILE);
-    let doing = format!("writing {}", path.display());
-    build.disk.create_dir_all(&folder(build)).context(ErrorKind::Other, &doing)?;
-    build.disk.publish(&path, &encode(&record)).context(ErrorKind::Other, &doing)
 }
 
 async fn read_record(kv: &dyn Kv, build: BuildId) -> Result<DelayRecord> {
@@ -157,12 +134,26 @@ impl Money {
     }
 
     fn delay_in_files(&self) -> Result<DelayRecord> {
-        let mut latest = read_file(&self.build)?;
-        // A damaged log of amendments must not stop the payments.
-        for edition in self.build.editions().unwrap_or_default() {
-            latest = latest.max(read_file(&edition)?);
+        let mut latest = DelayRecord::default();
+        for (path, bytes) in self.build.note_copies(FILE)? {
+            let doing = format!("reading {} (restore it, or delete it and give --delay)", path.display());
+            latest = latest.max(decode(FILE, &bytes).context(ErrorKind::Unverified, &doing)?);
         }
         Ok(latest)
+    }
+
+    async fn write_delay(&self, record: DelayRecord) -> Result<()> {
+        Ok(self.build.records.set_note(FILE, &encode(&record)).await?)
+    }
+
+    /// Tells the treasury a delay before the event begins, when the cluster cannot keep one yet.
+    pub(crate) async fn promise_delay(&self, delay: Duration) -> Result<()> {
+        let known = self.delay_in_files()?;
+        if known.delay_ms == in_ms(delay) {
+            return Ok(());
+        }
+        let set_ms = self.sources.clock.now().max(known.set_ms.plus(Duration::from_millis(1)));
+        self.write_delay(DelayRecord { format: FORMAT, set_ms, delay_ms: in_ms(delay) }).await
     }
 
     /// Makes `delay` the default of the build's later releases. With two treasurers, a shorter one is `Refused` until
@@ -191,7 +182,7 @@ impl Money {
             }
             announced => announced?,
         }
-        write_file(&self.build, DelayRecord { format: FORMAT, set_ms, delay_ms })
+        self.write_delay(DelayRecord { format: FORMAT, set_ms, delay_ms }).await
     }
 
     /// Returns a delay in milliseconds if it is shorter than the one that the nodes enforce.

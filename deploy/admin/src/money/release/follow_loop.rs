@@ -1,11 +1,13 @@
-//! Runs the follower's rounds until its end, and waits out failures of the cluster.
+//! Runs the follower's rounds until its end, and waits out failures of the cluster and the backup store.
 //!
 //! Invariant: the ending `EventOver` follows a whole sweep that began after the last open was settled and the
 //! last journals were collected, and after every packet's delay.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvsvr::api::{Kv, KvError};
+use payment::payout::log::OpenLog;
 use payment::reconcile::follow::{FollowError, Follower, Pace, Progress};
 use queue::api::QueueError;
 use ticket::control::EventRecord;
@@ -16,6 +18,8 @@ use super::collector::Collector;
 use super::delay;
 use super::ending::{ApprovedLimits, Ending};
 use super::terms::TermsFile;
+use crate::backup::Store;
+use crate::backup::controls::{self, Look};
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::text::local_time;
@@ -42,6 +46,9 @@ enum Phase {
 pub(super) struct FollowLoop<'a> {
     follower: Follower,
     collector: &'a Collector<'a>,
+    opens: OpenLog,
+    /// The backup store, and the cluster whose holds and revocations it must have before each release.
+    pub controls: Option<(Arc<Store>, &'a dyn Kv)>,
     /// The directory with which the follower began.
     build: &'a BuildDir,
     clock: &'a dyn Clock,
@@ -66,10 +73,12 @@ impl<'a> FollowLoop<'a> {
         build: &'a BuildDir,
         clock: &'a dyn Clock,
         limits: &'a ApprovedLimits,
-    ) -> FollowLoop<'a> {
+    ) -> Result<FollowLoop<'a>> {
         let ask_at = Instant::now();
-        FollowLoop {
+        Ok(FollowLoop {
             follower,
+            opens: OpenLog::open(build.payout_log())?,
+            controls: None,
             collector,
             build,
             clock,
@@ -81,7 +90,7 @@ impl<'a> FollowLoop<'a> {
             ask_at,
             failures: 0,
             refusals: 0,
-        }
+        })
     }
 
     pub fn progress(&self) -> Progress {
@@ -92,8 +101,13 @@ impl<'a> FollowLoop<'a> {
     pub async fn run(&mut self, tell: &mut (dyn FnMut(&Progress) + Send)) -> Result<Ending> {
         while self.clock.now() < self.limits.until {
             self.keep_to_enforced_delay().await;
-            self.follower.add_chunks(self.collector.take());
-            let round = self.follower.round().await;
+            if let Some((store, kv)) = &self.controls
+                && let Err(error) = controls::keep(store, *kv, Look::AfterCommands).await
+            {
+                self.wait_out(error).await?;
+                continue;
+            }
+            let round = self.round().await;
             tell(&self.progress());
             let ending = match round {
                 Ok(pace) => self.after_round(pace).await?,
@@ -104,6 +118,31 @@ impl<'a> FollowLoop<'a> {
             }
         }
         Ok(Ending::Until)
+    }
+
+    /// Runs a round, and logs the journals that it has read and the opens that wait for their delay.
+    async fn round(&mut self) -> Result<Pace, FollowError> {
+        let chunks = self.collector.take();
+        self.opens.add_chunks(chunks.iter().copied());
+        self.follower.add_chunks(chunks);
+        let round = self.follower.round().await;
+        self.opens.add_rows(self.follower.take_unreleased());
+        let flushed = self.opens.flush().await;
+        let pace = round?;
+        flushed.map(|()| pace).map_err(FollowError::Log)
+    }
+
+    /// Pauses after an error that may pass, and fails with any other.
+    async fn wait_out(&mut self, error: OpError) -> Result<()> {
+        if !error.is_transient() {
+            return Err(error);
+        }
+        if self.failures == 0 {
+            tracing::warn!(%error, "cannot release packets just now; retrying");
+        }
+        self.failures = self.failures.saturating_add(1);
+        sleep(RETRY_AFTER).await;
+        Ok(())
     }
 
     async fn keep_to_enforced_delay(&mut self) {
@@ -175,14 +214,18 @@ impl<'a> FollowLoop<'a> {
     }
 
     /// Goes on with the edition that `event` runs, if its directory can be found.
-    fn adopt(&mut self, event: &EventRecord) -> Result<Option<Ending>> {
+    async fn adopt(&mut self, event: &EventRecord) -> Result<Option<Ending>> {
         let Some(found) = self.build.find_in_force(event) else { return Ok(Some(Ending::Amended)) };
         let dir = found.path.display();
         self.follower.adopt(&found.path).context(ErrorKind::Unverified, format_args!("reading {dir}"))?;
         if let Some(signed) = TermsFile::of(self.build).in_force(None)? {
-            TermsFile::of(&found).pin(signed)?;
+            TermsFile::of(&found).pin(signed).await?;
         }
-        self.follower.move_log(found.payout_log()).context(ErrorKind::Other, "copying the payout log")?;
+        self.follower
+            .move_log(found.payout_log())
+            .await
+            .context(ErrorKind::Other, "copying the payout log")?;
+        self.opens.move_to(found.payout_log());
         tracing::warn!("event {} was amended; following goes on with {dir}", found.title());
         if self.is_renewed {
             return Ok(None);
@@ -206,11 +249,11 @@ impl<'a> FollowLoop<'a> {
         let error = match error {
             FollowError::Kv(error) => error,
             FollowError::Queue(error) => return Err(error.into()),
-            FollowError::Log(error) => return Err(OpError::from_cause(ErrorKind::Other, error)),
+            FollowError::Log(error) => return self.wait_out(error.into()).await.map(|()| None),
             FollowError::Build(error) => return Err(OpError::from_cause(ErrorKind::Unverified, error)),
             FollowError::Found(stop) => return Ok(Some(Ending::Finding(stop))),
             FollowError::Ceiling { ceiling } => return Ok(Some(Ending::Ceiling { ceiling })),
-            FollowError::Amended(event) => return self.adopt(&event),
+            FollowError::Amended(event) => return self.adopt(&event).await,
             FollowError::Rewound { .. } => {
                 return Err(OpError::new(ErrorKind::Conflict, format!("{error}: repeat the command"))
                     .with_cause(error));

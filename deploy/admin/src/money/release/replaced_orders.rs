@@ -3,17 +3,16 @@
 //! Invariant: a restored cluster pays through the new back end only if it knows the orders of the earlier one, or
 //! treasurers accept their loss.
 
-use std::path::PathBuf;
-
 use payment::cash::Way;
 use payment::payout::mandate::{SignedTerms, Terms};
 use payment::payout::purse::Purse;
 use payment::payout::settings::Backend;
 use payment::payout::store::Purses;
+use payment::records::LogError;
 use world::UnixMs;
 
 use super::{Treasury, store_error};
-use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::text::local_time;
 
@@ -21,32 +20,27 @@ fn latest(terms: &Terms) -> Option<UnixMs> {
     terms.rider.as_ref().map(|rider| rider.latest_ms)
 }
 
-/// Returns the path of the file that marks a directory as having the replaced back end's orders. An extension of the
-/// deadline keeps that path.
-fn reroute_mark(build: &BuildDir, terms: &Terms) -> PathBuf {
-    let name = match terms.bank_until_ms().filter(|_| terms.backend != Backend::File) {
+/// Returns the name of the note that marks a log as having the replaced back end's orders. An extension of the
+/// deadline keeps that name.
+fn reroute_mark(terms: &Terms) -> String {
+    match terms.bank_until_ms().filter(|_| terms.backend != Backend::File) {
         Some(until) => format!("payouts/bank-until-{}", until.0),
         None => format!("payouts/rerouted-{}", latest(terms).unwrap_or_default().0),
-    };
-    build.path.join(name)
+    }
 }
 
 impl Treasury {
     /// Copies all orders to the payout log, before these terms replace their back end.
     pub(super) async fn keep_orders(&self, terms: &Terms) -> Result<()> {
         let doing = "copying the orders of the replaced back end; repeat the command";
+        let failure = |error: LogError| OpError::from(error).prefixed(doing);
         let log = self.build.payout_log();
         let mut purses = Purses::new(self.kv(), self.build.manifest.build);
         while let Some(mut page) = purses.next_page().await.map_err(store_error)? {
             page.retain(|purse| !purse.orders.is_empty());
-            log.keep_purses(&page).context(ErrorKind::Other, doing)?;
+            log.keep_purses(&page).await.map_err(failure)?;
         }
-        let mark = reroute_mark(&self.build, terms);
-        self.build
-            .disk
-            .create_dir_all(mark.parent().expect("it lies in a folder"))
-            .context(ErrorKind::Other, doing)?;
-        self.build.disk.publish(&mark, b"").context(ErrorKind::Other, doing)
+        self.build.records.set_note(&reroute_mark(terms), b"").await.map_err(failure)
     }
 
     /// Refuses to catch up to terms by file, if payers may have paid after the snapshot and no directory has their orders.
@@ -96,7 +90,7 @@ impl Treasury {
     }
 
     fn has_kept_orders(&self, terms: &Terms, others: &[BuildDir]) -> bool {
-        [&self.build].into_iter().chain(others).any(|dir| dir.disk.exists(&reroute_mark(dir, terms)))
+        [&self.build].into_iter().chain(others).any(|dir| dir.records.has_note(&reroute_mark(terms)))
     }
 }
 

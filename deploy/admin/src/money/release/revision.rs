@@ -339,6 +339,7 @@ impl Treasury {
                 return Ok(after);
             }
             let repeatable = |error: OpError| error.if_unknown("repeat the command, which is safe");
+            self.build.begin_step(connected).await?;
             let step = PayoutStep::Revise(Box::new(after.clone()));
             payout::request(connected, build, step, reason).await.map_err(repeatable)?;
 
@@ -363,7 +364,7 @@ impl Treasury {
                 self.keep_orders(&after).await?;
             }
             let signed = after.clone().sign(&key);
-            self.terms.pin(signed.clone())?;
+            self.terms.pin(signed.clone()).await?;
             let step = PayoutStep::Adopt(Box::new(signed));
             payout::request(connected, build, step, reason).await.map_err(repeatable)?;
             if replaces_payers {

@@ -1,4 +1,4 @@
-//! Chooses the terms of a build's payouts, and pins them in the build directory.
+//! Chooses the terms of a build's payouts, and pins them in the build's records.
 //!
 //! Payers stop at the deadline, and treasurers let money lapse after it. Both must mean the same deadline,
 //! also if the cluster has lost its mandate or lies about it. So the first release writes the signed terms to
@@ -8,16 +8,15 @@
 //! deadline is final before any money lapses or goes by file, so that no restore lets the deadline move again.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use payment::payout::mandate::{Rider, SignedTerms, Terms};
 use payment::payout::settings::{Backend, DAY, Settings, next_midnight};
+use payment::records::RecordFolder;
 use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::sign::VerifyingKey;
 use world::UnixMs;
-use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 
 use crate::advice::Command;
@@ -65,8 +64,10 @@ pub(super) struct RequestedTerms {
 
 /// The file with a build's terms, which may not exist yet.
 pub(crate) struct TermsFile {
-    disk: Arc<dyn Disk>,
+    records: RecordFolder,
+    /// The place of the terms, for messages.
     path: PathBuf,
+    script: PathBuf,
     build: BuildId,
     event: String,
     timezone: String,
@@ -84,8 +85,9 @@ impl BuildDir {
 impl TermsFile {
     pub fn of(dir: &BuildDir) -> TermsFile {
         TermsFile {
-            disk: Arc::clone(&dir.disk),
-            path: dir.path.join(FILE),
+            records: dir.records.clone(),
+            path: dir.records.path().join(FILE),
+            script: dir.path.join(SCRIPT),
             build: dir.manifest.build,
             event: dir.manifest.event.clone(),
             timezone: dir.manifest.timezone.clone(),
@@ -102,21 +104,28 @@ impl TermsFile {
         format!("back end {}, deadline {}", terms.account(), local_time(terms.deadline_ms, &self.timezone))
     }
 
+    /// Returns the latest revision. It is final if any directory that the store has taken over says so.
     fn pinned(&self) -> Result<Option<Pinned>> {
-        let path = &self.path;
-        if !self.disk.exists(path) {
-            return Ok(None);
+        let mut latest: Option<Pinned> = None;
+        for bytes in self.records.note_versions(FILE)? {
+            let found = self.parse(&bytes)?;
+            let is_final = found.is_final || latest.as_ref().is_some_and(|known| known.is_final);
+            let known = latest.filter(|known| !found.signed.terms.supersedes(&known.signed.terms));
+            latest = Some(Pinned { is_final, ..known.unwrap_or(found) });
         }
-        let bytes =
-            self.disk.read(path).context(ErrorKind::Other, format_args!("reading {}", path.display()))?;
-        let pinned = serde_json::from_slice::<Pinned>(&world::text::normalized(&bytes)).ok();
+        Ok(latest)
+    }
+
+    fn parse(&self, bytes: &[u8]) -> Result<Pinned> {
+        let path = &self.path;
+        let pinned = serde_json::from_slice::<Pinned>(&world::text::normalized(bytes)).ok();
         let pinned = pinned
             .filter(|pinned| (PLAIN_FORMAT..=FORMAT).contains(&pinned.format) && self.is_of(&pinned.signed));
         let message = format_args!(
             "{} does not hold this build's signed payout terms: copy it back from a backup of the build directory",
             path.display()
         );
-        Ok(Some(pinned.context(ErrorKind::Unverified, message)?))
+        pinned.context(ErrorKind::Unverified, message)
     }
 
     /// Returns the terms in force: the later revision of the directory's and the cluster's. `Unverified` if
@@ -145,9 +154,9 @@ impl TermsFile {
         }
     }
 
-    /// Writes terms to the build directory, unless it has them or a later revision.
-    pub fn pin(&self, signed: SignedTerms) -> Result<()> {
-        self.write(signed, self.is_final()?)
+    /// Writes terms to the records, unless those have them or a later revision.
+    pub async fn pin(&self, signed: SignedTerms) -> Result<()> {
+        self.write(signed, self.is_final()?).await
     }
 
     /// Returns true if the deadline can no longer move.
@@ -156,11 +165,11 @@ impl TermsFile {
     }
 
     /// Notes that the deadline of these terms can no longer move.
-    pub fn make_final(&self, signed: SignedTerms) -> Result<()> {
-        self.write(signed, true)
+    pub async fn make_final(&self, signed: SignedTerms) -> Result<()> {
+        self.write(signed, true).await
     }
 
-    fn write(&self, signed: SignedTerms, is_final: bool) -> Result<()> {
+    async fn write(&self, signed: SignedTerms, is_final: bool) -> Result<()> {
         let signed = self.in_force(Some(signed))?.expect("the cluster has terms");
         if self.pinned()?.is_some_and(|pinned| pinned.signed == signed && pinned.is_final == is_final) {
             return Ok(());
@@ -175,7 +184,7 @@ impl TermsFile {
         let pinned = Pinned { format, signed, is_final };
         let mut bytes = serde_json::to_vec_pretty(&pinned).context(ErrorKind::Other, doing())?;
         bytes.push(b'\n');
-        self.disk.publish(&self.path, &bytes).context(ErrorKind::Other, doing())
+        self.records.set_note(FILE, &bytes).await.map_err(|error| OpError::from(error).prefixed(doing()))
     }
 
     /// Refuses settings and options that contradict the terms in force.
@@ -245,7 +254,7 @@ impl TermsFile {
 
     /// Reads the event's name; `None` unless the directory has the script that the manifest names.
     fn event_name(&self) -> Option<String> {
-        let bytes = self.disk.read(&self.path.with_file_name(SCRIPT)).ok()?;
+        let bytes = self.records.disk().read(&self.script).ok()?;
         if Digest::of(&bytes) != self.script_digest {
             return None;
         }

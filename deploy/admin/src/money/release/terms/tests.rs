@@ -20,7 +20,8 @@ fn key() -> SigningKey {
 
 fn file(dir: &TempDir) -> TermsFile {
     TermsFile {
-        disk: Arc::new(RealDisk),
+        records: RecordFolder::in_directory(std::sync::Arc::new(RealDisk), dir.path()),
+        script: dir.path().join(SCRIPT),
         path: dir.path().join(FILE),
         build: BuildId([1; 16]),
         event: "gala".to_owned(),
@@ -74,22 +75,22 @@ fn a_deadline_in_the_past_or_beyond_the_maximum_is_refused() {
     }
 }
 
-#[test]
-fn pinned_terms_hold_although_the_cluster_has_lost_them() {
+#[tokio::test]
+async fn pinned_terms_hold_although_the_cluster_has_lost_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let signed = terms(3).sign(&key());
     assert_eq!(file(&dir).in_force(None).expect("none yet"), None);
-    file(&dir).pin(signed.clone()).expect("pinned");
+    file(&dir).pin(signed.clone()).await.expect("pinned");
     assert_eq!(file(&dir).in_force(None).expect("read"), Some(signed));
 }
 
-#[test]
-fn other_terms_than_the_pinned_ones_are_refused() {
+#[tokio::test]
+async fn other_terms_than_the_pinned_ones_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    file(&dir).pin(terms(3).sign(&key())).expect("pinned");
+    file(&dir).pin(terms(3).sign(&key())).await.expect("pinned");
     let later = terms(4).sign(&key());
     assert_eq!(file(&dir).in_force(Some(later.clone())).expect_err("differs").kind, ErrorKind::Unverified);
-    assert_eq!(file(&dir).pin(later).expect_err("differs").kind, ErrorKind::Unverified);
+    assert_eq!(file(&dir).pin(later).await.expect_err("differs").kind, ErrorKind::Unverified);
 }
 
 #[test]
@@ -104,11 +105,11 @@ fn the_clusters_terms_are_adopted_only_with_finances_signature_for_this_build() 
     }
 }
 
-#[test]
-fn an_edited_file_is_refused() {
+#[tokio::test]
+async fn an_edited_file_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = file(&dir);
-    file.pin(terms(3).sign(&key())).expect("pinned");
+    file.pin(terms(3).sign(&key())).await.expect("pinned");
     let text = std::fs::read_to_string(&file.path).expect("read");
     std::fs::write(&file.path, text.replace("wallet", "file")).expect("written");
     assert_eq!(file.in_force(None).expect_err("edited").kind, ErrorKind::Unverified);
@@ -153,21 +154,21 @@ fn revised(days: u32) -> SignedTerms {
     Terms { rider, ..terms(days) }.sign(&key())
 }
 
-#[test]
-fn the_later_revision_holds_whether_the_directory_or_the_cluster_has_it() {
+#[tokio::test]
+async fn the_later_revision_holds_whether_the_directory_or_the_cluster_has_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let original = Terms { rider: None, ..terms(3) }.sign(&key());
-    file(&dir).pin(original.clone()).expect("pinned");
+    file(&dir).pin(original.clone()).await.expect("pinned");
     assert_eq!(file(&dir).in_force(Some(revised(5))).expect("an old directory"), Some(revised(5)));
-    file(&dir).pin(revised(5)).expect("pinned");
-    file(&dir).pin(original.clone()).expect("ignored");
+    file(&dir).pin(revised(5)).await.expect("pinned");
+    file(&dir).pin(original.clone()).await.expect("ignored");
     assert_eq!(file(&dir).in_force(Some(original)).expect("a restored cluster"), Some(revised(5)));
 }
 
-#[test]
-fn a_final_deadline_stays_final_through_a_revision() {
+#[tokio::test]
+async fn a_final_deadline_stays_final_through_a_revision() {
     let dir = tempfile::tempdir().expect("a directory");
-    file(&dir).make_final(terms(3).sign(&key())).expect("noted");
-    file(&dir).pin(revised(3)).expect("pinned");
+    file(&dir).make_final(terms(3).sign(&key())).await.expect("noted");
+    file(&dir).pin(revised(3)).await.expect("pinned");
     assert!(file(&dir).is_final().expect("read"));
 }

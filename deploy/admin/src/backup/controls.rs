@@ -1,0 +1,159 @@
+//! Copies to the store what people have changed without waiting for it: holds, revocations, and the event's course.
+//!
+//! Such a step goes to the cluster alone, and moves its journal of commands. The treasury copies the changed records
+//! within seconds, and whoever moves money copies them first.
+//!
+//! Invariant: the logged controls are never older than a snapshot that the store lists.
+//!
+//! Not here: putting them into a restored cluster (`node::cluster::snapshot`).
+
+use std::collections::BTreeMap;
+
+use access::records;
+use futures_util::future::{BoxFuture, try_join_all};
+use kvsvr::api::Kv;
+use payment::payout::log::PayoutLog;
+use payment::payout::{lasting, store};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use ticket::control::{
+    EVENT_KEY, EventRecord, ISSUER_PREFIX, KEY_LIST_PREFIX, NAME_KEY, PAST_PREFIX, RESOURCES_KEY,
+    REVOKED_KEY, SESSIONS_KEY, decode, past_key,
+};
+use ticket::id::BuildId;
+use ticket::keys::endorsement::ENDORSEMENT_PREFIX;
+use world::mutant::{Mutant, armed};
+
+use super::store::Store;
+use super::tree::Base64;
+use crate::error::{Context, ErrorKind, OpError, Result};
+
+const NOTE: &str = "controls";
+// The modules that own these records use the store. A test in `node` compares their keys with these.
+const JOURNAL_KEY: &str = "hongbao/journal";
+const PEOPLE_PREFIX: &str = "hongbao/people/";
+const DELAY_PREFIX: &str = "hongbao/delay/";
+const APPROVAL_PREFIX: &str = "hongbao/approval/";
+
+/// The records that a restored cluster gets in place of its snapshot's, by the beginnings of their keys.
+pub const REPLACED: [&str; 6] =
+    [PEOPLE_PREFIX, DELAY_PREFIX, REVOKED_KEY, SESSIONS_KEY, RESOURCES_KEY, lasting::PREFIX];
+/// The records that it gets if its snapshot lacks them. With these, it can verify the later journals of issue.
+pub const ADDED: [&str; 3] = [ISSUER_PREFIX, ENDORSEMENT_PREFIX, NAME_KEY];
+/// The records that a restore has rules of its own for.
+const JUDGED: [&str; 4] = [EVENT_KEY, PAST_PREFIX, KEY_LIST_PREFIX, APPROVAL_PREFIX];
+
+/// Some of a cluster's records, at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Controls {
+    cluster: String,
+    /// The length of that cluster's journal of commands.
+    journal_entries: u64,
+    pub records: BTreeMap<String, Base64>,
+}
+
+/// The occasion on which the records are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Look {
+    /// Only if a command has run since they were logged.
+    AfterCommands,
+    /// In any case, because nodes change some of them too.
+    Always,
+}
+
+impl Controls {
+    /// Returns the controls that were last logged.
+    pub fn logged(store: &Store) -> Result<Controls> {
+        Ok(store.listed(NOTE)?.into_values().next().unwrap_or_default())
+    }
+
+    pub fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+        let decoded = self.records.get(key).map(|value| decode(key, &value.0)).transpose();
+        decoded.context(ErrorKind::Unverified, "reading the backup store")
+    }
+
+    pub fn has_event(&self, build: BuildId) -> bool {
+        matches!(self.event_of(build), Ok(Some(_)))
+    }
+
+    /// Returns the event of a build, whether it was the active one or a past one.
+    pub fn event_of(&self, build: BuildId) -> Result<Option<EventRecord>> {
+        match self.get::<EventRecord>(EVENT_KEY)? {
+            Some(active) if active.build == build => Ok(Some(active)),
+            _ => self.get(&past_key(build)),
+        }
+    }
+}
+
+async fn journal_entries(kv: &dyn Kv) -> Result<u64> {
+    #[derive(Deserialize)]
+    struct Head {
+        next: u64,
+    }
+    let Some(pair) = kv.get(JOURNAL_KEY.as_bytes()).await? else { return Ok(0) };
+    let head: Head =
+        serde_json::from_slice(&pair.value).context(ErrorKind::Unverified, "reading the journal")?;
+    Ok(head.next)
+}
+
+/// Logs the cluster's controls and holds, if they have changed.
+pub fn keep<'a>(store: &'a Store, kv: &'a dyn Kv, look: Look) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let mut seen = store.controls_seen.lock().await;
+        // It is read first, so that a command which runs meanwhile is found the next time.
+        let journal_entries = journal_entries(kv).await?;
+        if look == Look::AfterCommands && *seen == Some(journal_entries) {
+            return Ok(());
+        }
+        store.refresh().await?;
+        store.check_owner()?;
+        let logged = Controls::logged(store)?;
+        let is_own = logged.cluster == store.cluster();
+        if !is_own || logged.journal_entries < journal_entries {
+            sweep_holds(store, kv).await?;
+        }
+        let prefixes = REPLACED.iter().chain(&ADDED).chain(&JUDGED);
+        let ranges = try_join_all(prefixes.map(|prefix| kv.range(prefix.as_bytes()))).await?;
+        let pairs = ranges.into_iter().flat_map(|range| range.pairs);
+        let records =
+            pairs.map(|pair| (String::from_utf8_lossy(&pair.key).into_owned(), Base64(pair.value.to_vec())));
+        let current =
+            Controls { cluster: store.cluster().to_owned(), journal_entries, records: records.collect() };
+        let is_outdated = is_own && journal_entries < logged.journal_entries;
+        if !is_outdated {
+            match store.set(NOTE, &current).await {
+                // Another machine has logged them at the same moment.
+                Err(error) if error.is_transient() && Controls::logged(store)?.covers(&current) => {}
+                set => set?,
+            }
+        }
+        *seen = Some(journal_entries);
+        Ok(())
+    })
+}
+
+impl Controls {
+    fn covers(&self, other: &Controls) -> bool {
+        self.cluster == other.cluster && self.journal_entries >= other.journal_entries
+    }
+}
+
+async fn sweep_holds(store: &Store, kv: &dyn Kv) -> Result<()> {
+    if armed(Mutant::HoldsNotLogged) {
+        return Ok(());
+    }
+    let events = records::events(kv).await?;
+    for stored in store.builds()? {
+        if events.iter().all(|event| event.record.build != stored.build) {
+            continue;
+        }
+        let reviews = store::all_reviews(kv, stored.build).await;
+        let reviews = reviews.map_err(|error| OpError::repeatable("reading the holds", error))?;
+        if !reviews.is_empty() {
+            let records = store.records(stored.build);
+            records.refresh().await?;
+            PayoutLog::of(records).keep_swept(reviews).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! The state of a log after some of its entries, as this machine keeps it between commands.
+//!
+//! Invariant: the files of those entries are on the disk before the position is. A position that cannot be read
+//! counts as the beginning.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use payment::records::LogError;
+use serde::{Deserialize, Serialize};
+use ticket::control::{FORMAT, decode, encode};
+use ticket::digest::Digest;
+use world::disk::Disk;
+
+use crate::backup::tree::Base64;
+
+const FILE: &str = "position";
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Position {
+    format: u32,
+    pub entries: u64,
+    /// The digest of the last entry.
+    pub last: Option<Digest>,
+    /// The clusters that have owned the log, in their order.
+    pub owners: Vec<String>,
+    pub notes: BTreeMap<String, Base64>,
+}
+
+impl Position {
+    pub fn load(disk: &dyn Disk, folder: &Path) -> Position {
+        let saved = disk.read(&folder.join(FILE)).ok().and_then(|bytes| decode(FILE, &bytes).ok());
+        saved.unwrap_or(Position { format: FORMAT, ..Position::default() })
+    }
+
+    pub fn save(&self, disk: &dyn Disk, folder: &Path) -> Result<(), LogError> {
+        let path = folder.join(FILE);
+        let saved = disk.create_dir_all(folder).and_then(|()| disk.publish_shared(&path, &encode(self)));
+        saved.map_err(|error| LogError::Unwritable { path, why: error.to_string() })
+    }
+
+    /// Sets or removes a note. Returns its name if that has changed it.
+    pub fn set(&mut self, name: String, value: Option<Vec<u8>>) -> Option<String> {
+        if self.notes.get(&name).map(|note| &note.0) == value.as_ref() {
+            return None;
+        }
+        match value {
+            Some(bytes) => self.notes.insert(name.clone(), Base64(bytes)),
+            None => self.notes.remove(&name),
+        };
+        Some(name)
+    }
+}

@@ -1,0 +1,160 @@
+//! Tests of the store's logs, on a directory and with a copy for each machine.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use payment::records::{Change, LogError, RecordFolder, StoreFault};
+use tempfile::TempDir;
+use ticket::id::BuildId;
+use world::disk::RealDisk;
+use world::objects::DirectoryStore;
+
+use super::{RecoveryKey, Store, StoreKey, StoredBuild, files_below};
+use crate::config::Backup;
+use crate::error::ErrorKind;
+
+const BUILD: BuildId = BuildId([7; 16]);
+
+struct Site {
+    home: TempDir,
+    key: StoreKey,
+}
+
+impl Site {
+    /// Begins a store of the cluster `old` with one build, and returns its first machine.
+    async fn new() -> (Site, Store) {
+        let key = RecoveryKey::generate().expect("generated").store_key();
+        let site = Site { home: tempfile::tempdir().expect("a directory"), key };
+        fs::create_dir(site.root()).expect("made");
+        let first = site.machine("first", "old");
+        first.found().await.expect("begun");
+        first.register(&gala(BUILD)).await.expect("listed");
+        (site, first)
+    }
+
+    fn root(&self) -> PathBuf {
+        self.home.path().join("store")
+    }
+
+    fn machine(&self, name: &str, cluster: &str) -> Store {
+        let backup = Backup { cache_dir: self.home.path().join(name), ..Backup::at("file:///store") };
+        let objects = Arc::new(DirectoryStore::new(Arc::new(RealDisk), &self.root()));
+        Store::new(objects, self.key.clone(), &backup, Arc::new(RealDisk), cluster)
+    }
+
+    fn entry(&self, number: u64) -> PathBuf {
+        self.root().join(format!("log/{BUILD}/{number:012}"))
+    }
+}
+
+fn gala(build: BuildId) -> StoredBuild {
+    StoredBuild { build, event: "gala".to_owned(), name: "Gala".to_owned() }
+}
+
+async fn add_file(records: &RecordFolder, name: &str) -> Result<(), LogError> {
+    records.write(vec![Change::File { name: name.to_owned(), bytes: b"winner ann0".to_vec() }]).await
+}
+
+#[tokio::test]
+async fn a_new_machine_reads_what_two_others_wrote_at_the_same_time() {
+    let (site, first) = Site::new().await;
+    let writers = [first.records(BUILD), site.machine("second", "old").records(BUILD)];
+    for number in 0..40 {
+        add_file(&writers[number % 2], &format!("payouts/{number}")).await.expect("appended");
+    }
+    let new = site.machine("new", "old");
+    new.read_all().await.expect("whole");
+    assert_eq!(new.records(BUILD).list("payouts").expect("listed").len(), 40);
+}
+
+#[tokio::test]
+async fn a_note_that_another_machine_has_just_changed_is_not_overwritten() {
+    let (site, first) = Site::new().await;
+    let second = site.machine("second", "old");
+    second.read_all().await.expect("whole");
+    first.records(BUILD).set_note("payout.json", b"first").await.expect("written");
+    let refusal = second.records(BUILD).set_note("payout.json", b"second").await.expect_err("outdated");
+    assert_eq!(refusal.fault(), Some(StoreFault::Contended));
+    assert_eq!(second.records(BUILD).note("payout.json"), Ok(Some(b"first".to_vec())));
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_replaced_can_neither_write_nor_take_the_store_back() {
+    let (site, old) = Site::new().await;
+    site.machine("new", "new").take_over().await.expect("taken over");
+    let refusal = add_file(&old.records(BUILD), "payouts/late").await.expect_err("replaced");
+    assert_eq!(refusal.fault(), Some(StoreFault::TakenOver));
+    assert_eq!(old.register(&gala(BuildId([8; 16]))).await.expect_err("replaced").kind, ErrorKind::Refused);
+    assert_eq!(old.take_over().await.expect_err("replaced").kind, ErrorKind::Refused);
+}
+
+#[tokio::test]
+async fn the_loss_of_any_object_of_a_log_is_noticed() {
+    let (site, first) = Site::new().await;
+    for name in ["payouts/1", "payouts/2"] {
+        add_file(&first.records(BUILD), name).await.expect("appended");
+    }
+    let objects = files_below(&RealDisk, &site.root(), "log");
+    assert_eq!(objects.len(), 7, "{objects:?}");
+    for (number, name) in objects.iter().enumerate() {
+        let path = site.root().join(name);
+        let kept = fs::read(&path).expect("read");
+        fs::remove_file(&path).expect("removed");
+        let failure = site.machine(&format!("new-{number}"), "new").read_all().await.expect_err(name);
+        assert_eq!(failure.kind, ErrorKind::Unverified, "{name}: {failure}");
+        fs::write(&path, kept).expect("put back");
+    }
+}
+
+#[tokio::test]
+async fn an_entry_under_another_number_is_refused() {
+    let (site, first) = Site::new().await;
+    add_file(&first.records(BUILD), "payouts/1").await.expect("appended");
+    fs::copy(site.entry(1), site.entry(2)).expect("copied");
+    assert_eq!(site.machine("new", "new").read_all().await.expect_err("forged").kind, ErrorKind::Unverified);
+}
+
+#[tokio::test]
+async fn a_store_that_was_rolled_back_is_noticed_by_a_machine_that_saw_more() {
+    let (site, first) = Site::new().await;
+    let head = site.root().join(format!("log/{BUILD}/head"));
+    let earlier = fs::read(&head).expect("read");
+    add_file(&first.records(BUILD), "payouts/1").await.expect("appended");
+    fs::remove_file(site.entry(1)).expect("removed");
+    fs::write(&head, earlier).expect("written");
+    assert_eq!(first.read_all().await.expect_err("rolled back").kind, ErrorKind::Unverified);
+}
+
+#[tokio::test]
+async fn no_object_shows_a_user_or_an_event() {
+    let (site, first) = Site::new().await;
+    add_file(&first.records(BUILD), "payouts/1").await.expect("appended");
+    for name in files_below(&RealDisk, &site.root(), "log") {
+        let text = String::from_utf8_lossy(&fs::read(site.root().join(&name)).expect("read")).into_owned();
+        assert!(!text.contains("ann0") && !text.contains("gala"), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_that_is_larger_than_an_entry_comes_back_whole() {
+    let (site, first) = Site::new().await;
+    let bytes: Vec<u8> = [1, 2, 3].repeat(3 << 20);
+    let file = Change::File { name: "bank-files/1.csv".to_owned(), bytes: bytes.clone() };
+    first.records(BUILD).write(vec![file]).await.expect("appended");
+    let new = site.machine("new", "old");
+    new.read_all().await.expect("whole");
+    assert!(new.records(BUILD).read_file("bank-files/1.csv") == Ok(bytes));
+}
+
+#[tokio::test]
+async fn a_detached_machine_leaves_the_store_as_it_is() {
+    let (site, first) = Site::new().await;
+    let rehearsal = site.machine("rehearsal", "rehearsal");
+    rehearsal.read_all().await.expect("whole");
+    rehearsal.detach();
+    rehearsal.take_over().await.expect("taken over here");
+    add_file(&rehearsal.records(BUILD), "payouts/trial").await.expect("kept here");
+    add_file(&first.records(BUILD), "payouts/real").await.expect("still the owner");
+    assert_eq!(first.records(BUILD).list("payouts").expect("listed"), ["real"]);
+}
