@@ -190,7 +190,7 @@ fn a_build_that_has_begun_in_one_cluster_begins_in_no_other() {
         cluster.types(&format!("deploy {line} --build BUILD"), &build).expect(0);
     }
     let activate = "deploy activate --build BUILD --start-in 1 --yes";
-    cluster.types(activate, &build).says(7, &["was activated before", "Build the plan again"]);
+    cluster.types(activate, &build).says(7, &["was activated before", "its budget is spent"]);
     cluster.types("reconcile run --build BUILD", &build).says(3, &["was never activated"]);
 }
 

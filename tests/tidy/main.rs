@@ -76,22 +76,27 @@ const CRATES: &[Crate] = &[
     },
     Crate { name: "office", folder: "deploy/office", allowed: "world ticket admin node monitor" },
     Crate {
+        name: "treasury",
+        folder: "deploy/treasury",
+        allowed: "world ticket kvsvr queue access payment admin node shell",
+    },
+    Crate {
         name: "lab",
         folder: "deploy/lab",
         allowed: "world ticket replica kvsvr queue access-client access payment plan providers admin node \
-                  judge shell monitor",
+                  judge shell monitor treasury",
     },
     Crate {
         name: "hongbao",
         folder: "deploy/hongbao",
         allowed: "world commit ticket replica kvsvr queue access payment sheet plan providers finance \
-                  admin node migrate judge shell monitor office lab",
+                  admin node migrate judge shell monitor office treasury lab",
     },
     Crate {
         name: "sim",
         folder: "sim",
         allowed: "world ticket replica kvsvr queue access-client access payment plan providers finance admin node \
-                  judge shell",
+                  judge shell treasury",
     },
     Crate { name: "tests", folder: "tests", allowed: "world queue admin" },
     Crate {
@@ -146,7 +151,9 @@ const PURE: &[&str] = &[
     "payment/src/payout/payer/decide",
     "payment/src/payout/user_limit",
     "payment/src/payout/payer/gate.rs",
+    "deploy/admin/src/backup/catalogue.rs",
     "deploy/admin/src/doctor/",
+    "deploy/admin/src/watch/judge",
     "deploy/admin/src/lifecycle/launch/reuse.rs",
     "deploy/admin/src/lifecycle/launch/rules.rs",
     "deploy/admin/src/lifecycle/next",

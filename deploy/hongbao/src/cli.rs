@@ -7,6 +7,7 @@ mod amend;
 mod amendments;
 mod archive;
 mod audit;
+mod backup;
 mod cash;
 mod catch_up;
 mod cluster;
@@ -45,6 +46,7 @@ mod status;
 mod tls;
 pub mod token;
 mod trace;
+mod treasury;
 mod user_id;
 mod waiting;
 mod zone;
@@ -186,7 +188,13 @@ enum Command {
     /// Watch and steer the payments to winners
     #[command(subcommand)]
     Payout(payout::PayoutCommand),
-    /// Back up a cluster with its books, restore one, and catch up after a restore
+    /// Set up the backup store, see what it holds, and restore a cluster from it
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Run the service that pays winners and saves backups with no terminal open
+    #[command(subcommand)]
+    Treasury(treasury::TreasuryCommand),
+    /// Without a backup store: save a snapshot, restore one, and catch up after a restore
     #[command(subcommand)]
     Money(money_snapshot::MoneyCommand),
     /// End the event, and refund to the sponsors what was not credited
@@ -268,9 +276,9 @@ pub fn main() -> ExitCode {
         .with_target(false)
         // The logger would panic when it reports to standard error that standard error is closed.
         .log_internal_errors(false);
-    // Only a node's log is read later.
+    // Only a service's log is read later.
     match cli.command {
-        Command::Serve { .. } => log.init(),
+        Command::Serve { .. } | Command::Treasury(_) => log.init(),
         _ => log.without_time().init(),
     }
     let runtime = world::blocking::runtime();
@@ -321,7 +329,9 @@ fn log_filter(wish: Option<OsString>, default: &str) -> Result<EnvFilter> {
 
 fn default_log(command: &Command) -> &'static str {
     match command {
-        Command::Serve { .. } => "info,openraft=error",
+        Command::Serve { .. } | Command::Treasury(_) => "info,openraft=error",
+        // A restore runs nodes, whose starts and stops are no news.
+        Command::Backup(_) => "error,openraft=off,admin=warn,payment::reconcile=warn,treasury=warn",
         _ => "warn,openraft=error",
     }
 }
@@ -362,6 +372,8 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Sponsor(command) => sponsor::run(command, format).await,
         Command::Reconcile(command) => Box::pin(money::reconcile(command, format)).await,
         Command::Money(command) => Box::pin(money_snapshot::run(command, format)).await,
+        Command::Backup(command) => Box::pin(backup::run(command, format)).await,
+        Command::Treasury(command) => Box::pin(treasury::run(command)).await,
         Command::Payout(command) => Box::pin(payout::run(command, format)).await,
         Command::Refund(command) => Box::pin(money::refund(command, format)).await,
         Command::Export(command) => Box::pin(export::run(command, format)).await,

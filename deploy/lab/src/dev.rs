@@ -8,6 +8,8 @@
 //!   DIR/ca/ DIR/tls/       its CA; certificates of the nodes and of its operator
 //!   DIR/a1 b1 c1/          data, log and process id of each node
 //!   DIR/wallet/            secret, journal, log and process id of the embedded wallet
+//!   DIR/treasury/          log and process id of the treasury
+//!   DIR/backup/            its store, unless `--backup` names another; `recovery.key` opens it
 //!   DIR/party/             the event of `--demo-event`
 //! ```
 //! Invariant: `up` is safe to repeat: it starts the nodes that are down and leaves the others alone. The
@@ -20,6 +22,7 @@ mod office;
 pub(crate) mod party;
 mod payouts;
 pub mod process;
+mod treasury;
 pub mod wallet;
 
 use std::collections::BTreeSet;
@@ -42,6 +45,7 @@ use shell::output::{Format, print, table};
 use world::net::Net;
 use world::{NodeId, ZoneId};
 
+pub use self::treasury::{Backups, TreasuryStatus};
 use admin::older::EVENT_FILES;
 use layout::DevDir;
 pub use payouts::Payouts;
@@ -73,6 +77,9 @@ pub struct DevStatus {
     /// Absent unless the cluster pays into the embedded wallet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wallet: Option<WalletStatus>,
+    /// Absent unless the cluster has a backup store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub treasury: Option<TreasuryStatus>,
     /// Addresses of the office; none if it is off.
     pub office: Vec<String>,
     /// Link that gives one person a token for the office; only for `--demo-event`.
@@ -104,6 +111,8 @@ pub enum DevCommand {
         insecure: bool,
         #[command(flatten)]
         payouts: Payouts,
+        #[command(flatten)]
+        backups: Backups,
     },
     /// Stop the cluster, and keep its data
     Down(Dir),
@@ -120,8 +129,8 @@ pub enum DevCommand {
 
 pub async fn run(command: DevCommand, format: Format) -> Result<()> {
     match command {
-        DevCommand::Up { dir: Dir { dir }, base_port, demo_event, insecure, payouts } => {
-            let mut status = up_with(&dir, base_port, insecure, &payouts).await?;
+        DevCommand::Up { dir: Dir { dir }, base_port, demo_event, insecure, payouts, backups } => {
+            let mut status = Box::pin(up_with_store(&dir, base_port, insecure, &payouts, &backups)).await?;
             if demo_event {
                 let pages = Box::pin(party::invite(&DevDir::load(&dir)?, &dir)).await?;
                 status.nodes.iter_mut().zip(pages).for_each(|(node, page)| node.page = Some(page));
@@ -162,11 +171,12 @@ fn show(status: &DevStatus) -> String {
         }
         (None, None) => String::new(),
     };
-    rows + &wallet + &office + &pages.collect::<String>()
+    let treasury = status.treasury.as_ref().map(|treasury| format!("\n{treasury}")).unwrap_or_default();
+    rows + &wallet + &treasury + &office + &pages.collect::<String>()
 }
 
-/// Starts the processes that are down, and waits until all serve. A new cluster pays into the embedded wallet.
-/// A cluster that is created `insecure` stays so.
+/// Starts the processes that are down, and waits until all serve. A new cluster pays into the embedded wallet,
+/// and has no backup store. A cluster that is created `insecure` stays so.
 pub async fn up(dir: &Path, base_port: Option<u16>, insecure: bool) -> Result<DevStatus> {
     up_with(dir, base_port, insecure, &Payouts::default()).await
 }
@@ -178,8 +188,20 @@ pub async fn up_with(
     insecure: bool,
     payouts: &Payouts,
 ) -> Result<DevStatus> {
+    Box::pin(up_with_store(dir, base_port, insecure, payouts, &Backups::NONE)).await
+}
+
+async fn up_with_store(
+    dir: &Path,
+    base_port: Option<u16>,
+    insecure: bool,
+    payouts: &Payouts,
+    backups: &Backups,
+) -> Result<DevStatus> {
     let _lock = process::lock(dir)?;
+    let is_new = DevDir::load(dir).is_err();
     let dev = DevDir::create_with(dir, base_port, insecure, payouts)?;
+    backups.prepare(&dev, is_new).await?;
     let cluster = dev.cluster()?;
     // The folder includes the signing keys, which no node reads.
     node::protect(&dir.join(SECRETS))?;
@@ -192,6 +214,7 @@ pub async fn up_with(
         wallet.start_until_serving(&dev).await?;
     }
     start_until_serving(&dev, &cluster).await?;
+    treasury::start(&dev, &cluster).await?;
     status(dir).await
 }
 
@@ -211,7 +234,7 @@ pub(crate) fn kill_node(dir: &Path, node: NodeId) -> Result<()> {
     process::signal(pid, Signal::KILL)
 }
 
-/// Stops all nodes and the wallet, with SIGTERM and then SIGKILL. When it succeeds, the processes and their
+/// Stops all nodes, the treasury and the wallet, with SIGTERM and then SIGKILL. When it succeeds, the processes and their
 /// locks are gone.
 pub async fn down(dir: &Path) -> Result<()> {
     let dev = DevDir::load(dir)?;
@@ -243,6 +266,7 @@ pub async fn status(dir: &Path) -> Result<DevStatus> {
         Some(wallet) => Some(wallet.status(&dev).await),
         None => None,
     };
+    let treasury = treasury::status(&dev, &cluster);
     let office = cluster.office_urls();
     let mut nodes = Vec::new();
     for node in cluster.nodes {
@@ -250,7 +274,7 @@ pub async fn status(dir: &Path) -> Result<DevStatus> {
         let serving = pid.is_some() && serves(&net, &node.admin).await;
         nodes.push(NodeStatus { zone: node.id.zone(), node, pid, serving, page: None });
     }
-    Ok(DevStatus { nodes, wallet, office, invitation: None })
+    Ok(DevStatus { nodes, wallet, treasury, office, invitation: None })
 }
 
 pub async fn serves(net: &Arc<dyn Net>, admin: &str) -> bool {

@@ -103,7 +103,7 @@ pub async fn plan(args: PlanArgs, format: Format) -> Result<()> {
     if args.dry_run {
         return try_plan(options, format);
     }
-    let summary = planner::amend(&options)?;
+    let summary = planner::amend(&build, &options)?;
     warn(&summary);
     warn_if_refused(&connected, &build, &args.out).await;
     print(format, &summary, |summary| {
@@ -245,6 +245,11 @@ fn show_outcome(outcome: &EventOutcome, build: &BuildDir, undo: bool) -> String 
         return format!("The amendment was taken back. Use {earlier} again, and back it up.{notes}");
     }
     let path = other.as_ref().unwrap_or(build).path.display();
+    if build.records.is_in_store() {
+        return format!(
+            "The amendment is in force, and {path} is the newest directory. The backup store has it."
+        );
+    }
     format!(
         "The amendment is in force, and {path} is the newest directory.\n\
          Now back up {path}, and save a snapshot. If the cluster is lost, no other directory can continue the event."
@@ -319,7 +324,7 @@ async fn plan_and_push(
         None => newest(connected, &base.path)?,
     };
     if !out.exists() {
-        let summary = planner::amend(&options(connected, base, changed, out).await?)?;
+        let summary = planner::amend(base, &options(connected, base, changed, out).await?)?;
         warn(&summary);
         eprintln!("{}\n\n{}", diff::show(&summary.changes, &summary.timezone), show_minted(&summary));
     }

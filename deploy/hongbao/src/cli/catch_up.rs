@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use admin::money::catch_up::{
@@ -76,15 +76,11 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
         accept_loss: args.accept_loss,
         dry_run: args.dry_run,
         reason: args.reason.unwrap_or_default(),
+        ..CatchUpOptions::default()
     };
     let event = &build.manifest.event;
     if !args.yes && !args.dry_run {
-        let title = build.title();
-        eprintln!(
-            "This books what happened to event {title} after the snapshot, and leaves its payouts paused.\n\
-             No node of the old cluster may run, and every treasurer's directory must be beside --build or named with --with."
-        );
-        confirm("event's id", event)?;
+        confirm_catch_up(&build)?;
     }
     let treasury = treasury(&connected, &build).await?;
     let account = catch_up(&connected, &treasury, &options).await?;
@@ -106,7 +102,20 @@ pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
     Ok(())
 }
 
-/// Catches up first, if the build is behind. The account goes to stderr.
+fn confirm_catch_up(build: &BuildDir) -> Result<()> {
+    let condition = match build.records.is_in_store() {
+        true => "this cluster takes the backup store over from it",
+        false => "every copy of the build's directory must be beside --build or named with --with",
+    };
+    eprintln!(
+        "This books what happened to event {} after the snapshot, and leaves its payouts paused.\n\
+         No node of the old cluster may run, and {condition}.",
+        build.title()
+    );
+    confirm("event's id", &build.manifest.event)
+}
+
+/// Catches up first, if the build is behind and that needs nobody's confirmation. The account goes to stderr.
 pub(crate) async fn if_behind(connected: &Connected, build: &BuildDir) -> Result<()> {
     check_rehearsal(&connected.cluster, build)?;
     let Some(treasury) = Box::pin(behind(connected, build)).await? else { return Ok(()) };
@@ -128,9 +137,12 @@ pub(crate) async fn if_nothing_was_paid(connected: &Connected, build: &BuildDir)
 async fn run_first(connected: &Connected, treasury: &Treasury) -> Result<()> {
     let build = treasury.build();
     let command = format!("hongbao money catch-up --build {}", quoted(&build.path));
+    let options = CatchUpOptions { is_unconfirmed: true, ..CatchUpOptions::default() };
+    let account = catch_up(connected, treasury, &options).await.map_err(|error| match error.reason() {
+        Some(Reason::Behind { .. }) => error,
+        _ => error.prefixed(format!("the cluster was restored, so `{command}` runs first")),
+    })?;
     eprintln!("hongbao: the cluster was restored, so `{command}` runs first");
-    let account = catch_up(connected, treasury, &CatchUpOptions::default()).await;
-    let account = account.map_err(|error| error.prefixed(format!("`{command}`")))?;
     let ids = account.user_ids(&*treasury.money().sources().kv).await?;
     eprintln!("{}\n", show(&account, &ids, build));
     Ok(())
@@ -138,12 +150,12 @@ async fn run_first(connected: &Connected, treasury: &Treasury) -> Result<()> {
 
 /// Connects to a build's books if they are behind. A caller who may not read them is left to the nodes' guards.
 async fn behind(connected: &Connected, build: &BuildDir) -> Result<Option<Treasury>> {
-    let treasury = treasury(connected, build).await?;
-    let found = restored::read(&*treasury.money().sources().kv, build.manifest.build).await;
-    if matches!(found, Err(KvError::Denied(_))) {
+    let kv = admin::clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    let found = restored::read(&kv, build.manifest.build).await;
+    if matches!(found, Err(KvError::Denied(_))) || !found?.is_some_and(|restored| restored.is_behind()) {
         return Ok(None);
     }
-    Ok(found?.filter(Restored::is_behind).map(|_| treasury))
+    treasury(connected, build).await.map(Some)
 }
 
 async fn treasury(connected: &Connected, build: &BuildDir) -> Result<Treasury> {
@@ -198,12 +210,20 @@ fn outlook(account: &Account) -> String {
 }
 
 fn show(account: &Account, ids: &UserIds, build: &BuildDir) -> String {
-    let zone = &build.manifest.timezone;
+    let summary = summary(account, ids, &build.title(), &build.manifest.timezone);
+    match account.restored {
+        Some(_) => format!("{summary}\n\nNext:\n  {}", next_steps(account).join("\n  ")),
+        None => summary,
+    }
+}
+
+/// Says what was recovered and what is lost.
+pub(super) fn summary(account: &Account, ids: &UserIds, title: &str, zone: &str) -> String {
     let Some(restored) = &account.restored else { return losses(account, ids, zone) };
     let Sums { released, owed, sending, paid, lapsed, .. } = account.sums;
     let saved = local_time(restored.saved_ms, zone);
     let parts = [
-        format!("Event {} has caught up from the snapshot of {saved}.", build.title()),
+        format!("Event {title} has caught up from the snapshot of {saved}."),
         format!(
             "Recovered by this run:\n  {}",
             [plan_changes(account), account.changes()].concat().join("\n  ")
@@ -212,7 +232,6 @@ fn show(account: &Account, ids: &UserIds, build: &BuildDir) -> String {
             "Payouts now, in yuan: {released} released = {paid} paid + {sending} sending + {owed} owed + {lapsed} lapsed"
         ),
         losses(account, ids, zone),
-        format!("Next:\n  {}", next_steps(account).join("\n  ")),
     ];
     parts.join("\n\n")
 }
@@ -239,6 +258,10 @@ fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
     }
     lines.push(
         "Wins after the last snapshot and the last reconcile are known only to their users' apps.".to_owned(),
+    );
+    let unfinished = account.unfinished_steps.iter();
+    lines.extend(
+        unfinished.map(|step| format!("This had begun, and its result is lost, so repeat it: {step}.")),
     );
     if !written_off.is_empty() {
         let total = money::sum(written_off.iter().map(|sum| sum.fen)).unwrap_or(Fen::MAX);
@@ -268,7 +291,7 @@ fn next_steps(account: &Account) -> Vec<String> {
     let mut steps = vec!["Repeat the revocations and rules of the time after the snapshot.".to_owned()];
     steps.push(match &account.plan_doubt {
         _ if account.was_refunded => {
-            "The event was refunded. If it has not ended here, close and refund it again, but pay no sponsor twice."
+            "The event was refunded, and its tickets are void. If it has not ended here, finish it again."
                 .to_owned()
         }
         Some(doubt) => format!("Later slots do not run: {doubt}"),

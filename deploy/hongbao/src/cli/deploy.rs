@@ -20,7 +20,7 @@ use admin::text::event_title;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use shell::instant;
-use shell::options::{Place, Target, Why, announce, logged_successor, newest};
+use shell::options::{Place, Target, Why, announce, newest};
 use shell::output::{Format, print, table};
 use shell::progress::{self, for_each_node};
 use ticket::id::FileNo;
@@ -245,7 +245,8 @@ async fn successor(money: &Money, named: &BuildDir) -> Result<Option<BuildDir>> 
 fn install_keys(place: &Place, only: Option<NodeId>, dry_run: bool, format: Format) -> Result<()> {
     let (connected, build) = place.open_deployable()?;
     // The named edition's keys are installed too: a restored snapshot may still run it.
-    let successor = logged_successor(&build.path).map(|found| announce(&build.path, found));
+    let successor = build.newest_logged()?;
+    let successor = (successor.digest != build.digest).then(|| announce(&build.path, successor));
     let editions: Vec<BuildDir> = [build].into_iter().chain(successor).collect();
     let mut installed = Vec::new();
     let mut refused = Vec::new();
@@ -346,7 +347,7 @@ async fn activate(
             return dry_run::report(format, &outcome, &show_event(&outcome.report));
         }
         // The answer to the activation may have been lost.
-        build.note_begun();
+        build.note_begun().await;
         return print(format, &outcome, |it| format!("nothing changed: {}", show_event(&it.report)));
     }
     let trial = async || -> Result<_> {

@@ -18,7 +18,7 @@ use clap::Args;
 use payment::ledger::AccountKind;
 use payment::refund;
 use sheet::time::{self, TimeError};
-use shell::options::{Target, newest};
+use shell::options::{Target, newest_at_hand};
 use shell::output::{Format, confirm, print};
 use ticket::control::{EventRecord, EventState};
 use ticket::money::yuan;
@@ -157,7 +157,7 @@ pub(crate) fn in_ms(length: Duration) -> u64 {
 /// 7 if the caller means another event or the step is not possible.
 pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let connected = change.target.connect()?;
-    let build = change.build.map(|dir| newest(&connected, &dir)).transpose()?;
+    let build = change.build.map(|dir| newest_at_hand(&connected, &dir)).transpose()?;
     if let Some(build) = build.as_ref().filter(|_| matches!(step, Step::Resume) && !change.dry_run) {
         super::catch_up::if_behind(&connected, build).await?;
     }

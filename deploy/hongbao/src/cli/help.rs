@@ -40,8 +40,8 @@ const GROUPS: &[Group] = &[
     Group {
         title: "Operate a cluster",
         commands: &[
-            "cluster", "node", "serve", "status", "console", "doctor", "zone", "queue", "money", "kv",
-            "migrate",
+            "cluster", "node", "serve", "treasury", "status", "console", "doctor", "zone", "queue", "backup",
+            "money", "kv", "migrate",
         ],
     },
     Group {
@@ -126,6 +126,11 @@ const EXAMPLES: &[&str] = &[
     "hongbao zone restore b",
     "hongbao queue stats",
     "hongbao queue peek --dead",
+    "hongbao backup init file:///mnt/backup/gala --dir cluster",
+    "hongbao backup list",
+    "hongbao backup rehearse --recovery-key recovery.key",
+    "hongbao backup restore --from file:///mnt/backup/gala --recovery-key recovery.key --dir new",
+    "hongbao treasury serve --dir /var/lib/hongbao-treasury",
     "hongbao money snapshot save money.snapshot",
     "hongbao migrate --cluster cluster.toml --data b1=copies/b1 --data c1=copies/c1 --yes",
     "hongbao kv rebalance --dry-run",

@@ -132,7 +132,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
         RefundCommand::TakeBack { entry, yuan } => return Box::pin(entry.take_back(yuan, format)).await,
         RefundCommand::Show { target, build, archive } => {
             let statement = match archive.as_deref().zip(build.as_deref()) {
-                Some((file, dir)) => SponsorStatement::of_archive(file, dir).await?,
+                Some((file, dir)) => SponsorStatement::of_archive(&target, file, dir).await?,
                 None => SponsorStatement::read(&target, build.as_deref()).await?,
             };
             return print(format, &statement.to_json(), |_| statement.to_table());

@@ -1,7 +1,7 @@
 //! The directory of a dev cluster: an ordinary cluster directory, whose nodes run in it as local processes.
 //!
 //! Invariant: `DIR/<node>/pid` is locked as long as the node's process lives, and holds its process id. The
-//! same holds for `DIR/wallet/pid`.
+//! same holds for `DIR/wallet/pid` and `DIR/treasury/pid`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -13,7 +13,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use admin::config::{Cluster, Node, Office};
+use admin::config::{Cluster, Node, Office, TREASURY};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use shell::cluster_dir::ports::{PORTS_PER_NODE, Ports};
 use shell::cluster_dir::{self, ClusterDir, Shape};
@@ -109,12 +109,28 @@ impl DevDir {
         process::find(&self.path().join(WALLET).join("pid"))
     }
 
-    /// Returns the name and the id of each process that was started here: the nodes, and then the wallet.
+    pub(crate) fn running_treasury(&self) -> Option<u32> {
+        process::find(&self.path().join(TREASURY).join("pid"))
+    }
+
+    /// Starts the treasury; its output goes to `DIR/treasury/log`.
+    pub(crate) fn start_treasury(&self) -> Result<()> {
+        let mut command = this_program()?;
+        command.args(["treasury", "serve", "--dir"]).arg(self.path());
+        start_in(&self.path().join(TREASURY), &mut command, TREASURY)
+    }
+
+    /// Returns the name and the id of each process that was started here: the treasury, the nodes, and the wallet.
     pub(crate) fn all_running(&self) -> Vec<(String, u32)> {
         let names = RealDisk.list(self.path()).unwrap_or_default();
         let nodes = names.iter().filter_map(|name| name.parse::<NodeId>().ok());
         let nodes = nodes.filter_map(|node| Some((node.to_string(), self.running(node)?)));
-        nodes.chain(self.running_wallet().map(|pid| (WALLET.to_owned(), pid))).collect()
+        let treasury = self.running_treasury().map(|pid| (TREASURY.to_owned(), pid));
+        treasury
+            .into_iter()
+            .chain(nodes)
+            .chain(self.running_wallet().map(|pid| (WALLET.to_owned(), pid)))
+            .collect()
     }
 
     /// Starts a node; its output goes to `DIR/<node>/log`.

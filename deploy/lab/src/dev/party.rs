@@ -166,6 +166,7 @@ pub(crate) async fn play(
     [after, slot, gap]: [Duration; 3],
     note: &dyn Fn(String),
 ) -> Result<EventRecord> {
+    let build = &build.clone().attach(connected);
     for node in &connected.cluster.nodes {
         build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())?;
     }
@@ -185,6 +186,7 @@ pub(crate) async fn play(
 
 /// Ends an event that is over, so that the next one can begin.
 async fn end(connected: &Connected, build: &BuildDir, event: &EventRecord) -> Result<()> {
+    let build = &build.clone().attach(connected);
     let money = Money::connect(connected, build).await?;
     if event.state != EventState::Ended {
         admin::event::change(connected, EventRequest::new(event, Step::Close { grace_ms: Some(0) })).await?;

@@ -49,6 +49,11 @@ impl fmt::Display for WalletStatus {
     }
 }
 
+/// Returns true if a cluster pays into the embedded wallet.
+pub fn is_embedded(cluster: &Cluster) -> bool {
+    cluster.payout.iter().any(|settings| settings.url.as_deref().and_then(embedded::address_in).is_some())
+}
+
 /// A handle of the embedded wallet, which need not be running.
 pub struct DevWallet {
     address: SocketAddr,

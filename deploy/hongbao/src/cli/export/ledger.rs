@@ -31,7 +31,7 @@ pub(crate) async fn write_ledger(
     // A restored cluster closes no month until it has caught up. A caller who cannot read that record closes them.
     let restored = restored::read(&*source.kv, source.manifest.build).await.unwrap_or_default();
     if !restored.is_some_and(|restored| restored.is_behind()) {
-        issued::write(build, CLOSED_MONTHS, &closed, "the next ledger may change a past month");
+        issued::write(build, CLOSED_MONTHS, &closed, "the next ledger may change a past month").await?;
     }
     draft.publish().map_err(failure)
 }

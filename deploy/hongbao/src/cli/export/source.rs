@@ -66,6 +66,7 @@ impl Origin {
         if let Some(event) = &event {
             build.check_event(event)?;
         }
+        build.refresh(connected).await;
         let cash = cash::read(&kv, &build).await?;
         let has_backend = cash.way().map_or(connected.cluster.payout.is_some(), |way| way != Way::ByHand);
         Ok(Source {

@@ -32,7 +32,7 @@ pub(crate) async fn write_statements(
     let statements = sponsor::issue(source, views, &mut register, out, only).await.map_err(failure)?;
     // It comes first, so that no number which a sponsor has seen is used again.
     if register != known {
-        issued::write(build, REGISTER, &register, "the next statements get these numbers again");
+        issued::write(build, REGISTER, &register, "the next statements get these numbers again").await?;
     }
     sponsor::write(source, &statements, out).await.map_err(failure)?;
     Ok(statements)

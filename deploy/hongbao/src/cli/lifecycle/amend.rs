@@ -3,7 +3,6 @@
 //! Invariant: a repeated command uses the directory that it planned before, so its approval still applies.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use admin::connection::Connected;
 use admin::error::Result;
@@ -91,7 +90,7 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
     }
     eprintln!("{}", common.outline(&steps));
 
-    let build = found.map_or_else(|| mint(&options), Ok)?;
+    let build = found.map_or_else(|| mint(&base, &options), Ok)?;
     planner::exit_on_interrupt();
     shell::hint::name_build(&build.path);
     let money = Money::connect(&connected, &build).await?;
@@ -108,19 +107,23 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
     let mut shown = json!(outcome);
     shown["dry_run"] = json!(false);
     shown["directory"] = json!(build.path.to_string_lossy());
+    let dir = build.path.display();
+    let backup = match build.records.is_in_store() {
+        true => format!("The backup store has {dir}"),
+        false => format!("Back up {dir} now"),
+    };
     let in_force = format!(
-        "The amendment is in force. Back up {} now; --build {} leads to it.",
-        build.path.display(),
+        "The amendment is in force. {backup}; --build {} leads to it.",
         shell::hint::quoted(&place.build)
     );
     let result = if outcome.changed { in_force.as_str() } else { UNCHANGED };
     print(format, &shown, |_| format!("{}\n{result}", show_event(&outcome.report)))
 }
 
-fn mint(options: &AmendOptions) -> Result<BuildDir> {
+fn mint(base: &BuildDir, options: &AmendOptions) -> Result<BuildDir> {
     eprintln!("==> planning the amendment");
-    warn(&planner::amend(options)?);
-    BuildDir::load(Arc::new(RealDisk), &options.out)
+    warn(&planner::amend(base, options)?);
+    base.load_relative(&options.out)
 }
 
 impl AmendArgs {

@@ -19,6 +19,7 @@ use admin::lifecycle::launch::{
 };
 use admin::money::Money;
 use admin::money::release::{Followed, Progress};
+use admin::watch;
 use clap::Args;
 use plan::{BuildOptions, Placement, Plan};
 use serde_json::{Value, json};
@@ -27,6 +28,8 @@ use shell::options::{Target, announce};
 use shell::output::{Format, print};
 use shell::planner::{self, RequestedChanges};
 use shell::progress::Meter;
+use world::Clock;
+use world::clock::SystemClock;
 use world::disk::RealDisk;
 use world::text::printable;
 
@@ -46,7 +49,7 @@ pub(crate) struct LaunchArgs {
     /// Name of a scheme in the script [default: the only one]
     #[arg(long)]
     scheme: Option<String>,
-    /// Build directory to create. It holds the event's keys: keep it secret, and back it up
+    /// Build directory to create. It holds the event's keys: keep it secret and, without a backup store, back it up
     #[arg(long, value_name = "DIR")]
     build: PathBuf,
     /// Keep running, and pay the winners as they open their packets
@@ -122,7 +125,7 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     }
     eprintln!("{}", common.outline(&steps));
 
-    let build = args.reuse_or_mint(found, scheme, &connected.cluster)?;
+    let build = args.reuse_or_mint(found, scheme, &connected.cluster)?.attach(&connected);
     planner::exit_on_interrupt();
     if has_begun {
         catch_up::if_behind(&connected, &build).await?;
@@ -148,16 +151,32 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     shown["next_command"] = json!(next);
     let finish = Next::finish(outcome.report.active()?);
     shown["next"] = json!(shell::hint::advise(finish, Some(&args.build)));
-    let launched = format!(
-        "{}\nBack up {} now: nobody can be paid or refunded without it.\nAfter the last slot: {next}",
-        show_event(&outcome.report),
-        build.path.display()
-    );
+    let safety = Box::pin(secure(&connected, &build, args.follow)).await;
+    let launched = format!("{}\n{safety}\nAfter the last slot: {next}", show_event(&outcome.report));
     if !args.follow {
         return print(format, &shown, |_| launched);
     }
     eprintln!("{launched}");
     follow(procedure, args, shown, format).await
+}
+
+/// Makes sure that a backup store gets the launched event, and says what now depends on this machine.
+async fn secure(connected: &Connected, build: &BuildDir, follows: bool) -> String {
+    let dir = build.path.display();
+    let Ok(Some(store)) = connected.store() else {
+        return format!(
+            "Back up {dir} now, and save a snapshot: nobody can be paid or refunded without them."
+        );
+    };
+    if watch::report(connected).await.is_ok_and(|report| report.is_treasury_running) {
+        let terminal = if follows { " It pays the winners, so this terminal may be closed." } else { "" };
+        return format!("The backup store has {dir}, and the treasury saves the event there.{terminal}");
+    }
+    if let Err(error) = treasury::snapshots::save(connected, &store, SystemClock::new().now()).await {
+        eprintln!("hongbao: warning: cannot save a snapshot, so run `hongbao backup save`: {error}");
+    }
+    let terminal = if follows { " Until then, only this terminal pays the winners." } else { "" };
+    format!("The backup store has {dir}, but no treasury runs: start `hongbao treasury serve`.{terminal}")
 }
 
 /// Runs the launch's checks of the cluster for a dry run, which has no build.
@@ -178,7 +197,16 @@ async fn check_health(target: &Target, connected: &Connected) -> Result<()> {
 async fn follow(procedure: Procedure<'_>, args: &LaunchArgs, mut shown: Value, format: Format) -> Result<()> {
     let meter = Meter::lines();
     let mut tell = |progress: &Progress| meter.show(|| progress_line(progress));
-    let followed = procedure.follow(args.delay, &mut tell).await?;
+    let build = procedure.build.manifest.build;
+    let followed = tokio::select! {
+        biased;
+        never = watch::keep_beating(procedure.connected, build) => match never {},
+        followed = procedure.follow(args.delay, &mut tell) => followed?,
+    };
+    if followed.as_ref().is_none_or(|followed| followed.verdict().is_ok()) {
+        // Otherwise the nodes miss this follower until the event has ended.
+        let _ = watch::follower_beat(procedure.connected, build, true).await;
+    }
     let progress = followed.as_ref().map(|followed| followed.progress).unwrap_or_default();
     shown["ending"] = json!(followed.as_ref().map(|followed| followed.ending.name()));
     shown["progress"] = json!(progress);

@@ -1,14 +1,12 @@
 //! Shows the next command in an event's life, with the files that lie near the caller.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use admin::advice::{Command, Next};
 use admin::api::history::{EventDetails, EventSummary, Stage};
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::Result;
-use admin::event::distribute::BuildDir;
 use admin::lifecycle::next::{self, Remains};
 use admin::lifecycle::unpaid;
 use admin::lifecycle::wait::{Unpaid, Wait};
@@ -54,7 +52,10 @@ async fn open_money(
         return Ok((None, Remains::default()));
     }
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    let build = directory.and_then(|directory| BuildDir::load(Arc::new(RealDisk), directory).ok());
+    let build = directory.and_then(|directory| shell::options::load(connected, directory).ok());
+    if let Some(build) = &build {
+        build.refresh(connected).await;
+    }
     unpaid::open_money(connected, &kv, event, build.as_ref()).await
 }
 

@@ -75,6 +75,7 @@ pub(super) struct Terminal<'a> {
     target: &'a Target,
     common: &'a Common,
     waits: Meter,
+    has_store: bool,
     input_warnings: Vec<Worded>,
     show_push: Box<dyn Fn(PushProgress) + Sync>,
 }
@@ -82,7 +83,8 @@ pub(super) struct Terminal<'a> {
 impl<'a> Terminal<'a> {
     pub fn new(target: &'a Target, common: &'a Common, connected: &Connected) -> Terminal<'a> {
         let show_push = Box::new(progress::of_push(connected.cluster.nodes.len()));
-        Terminal { target, common, waits: Meter::lines(), input_warnings: Vec::new(), show_push }
+        let has_store = connected.cluster.backup.is_some();
+        Terminal { target, common, waits: Meter::lines(), has_store, input_warnings: Vec::new(), show_push }
     }
 
     /// Has the second treasurer shown the planner's warnings.
@@ -96,6 +98,14 @@ impl<'a> Terminal<'a> {
 }
 
 impl Frontend for Terminal<'_> {
+    fn while_following(&self) -> &'static str {
+        if self.has_store {
+            "; leave this running, or leave it to the treasury"
+        } else {
+            "; leave this running"
+        }
+    }
+
     fn tell(&self, notice: Notice<'_>) {
         match notice {
             Notice::Step(what) => eprintln!("==> {what}"),

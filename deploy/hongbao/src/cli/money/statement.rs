@@ -71,6 +71,7 @@ impl SponsorStatement {
             (Some(dir), None) => {
                 let build = newest(&connected, dir)?;
                 build.check_edition(&connected).await?;
+                build.refresh(&connected).await;
                 let statement = support.statement(&build.manifest).await?;
                 let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
                 SponsorStatement::with_accounts(statement, &kv, &build).await
@@ -84,8 +85,8 @@ impl SponsorStatement {
     }
 
     /// Reads the statement from the archive of the build in `dir`.
-    pub async fn of_archive(file: &Path, dir: &Path) -> Result<SponsorStatement> {
-        let (archive, build) = open_archive(file, dir)?;
+    pub async fn of_archive(target: &Target, file: &Path, dir: &Path) -> Result<SponsorStatement> {
+        let (archive, build) = open_archive(target, file, dir)?;
         let statement = admin::money::support::statement(&*archive, &build.manifest).await?;
         SponsorStatement::with_accounts(statement, &*archive, &build).await
     }

@@ -70,7 +70,7 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
     ids.extend(list.iter().flat_map(|list| &list.users).copied());
     ids.sort_unstable();
     ids.dedup();
-    let (connected, build) = place.open()?;
+    let (connected, build) = place.open_at_once()?;
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let holds = Holds { connected: &connected, kv: &kv, build: &build };
     let event = &build.manifest.event;

@@ -52,8 +52,8 @@ impl Choice {
     /// Catches the named directory's build up, if a restore has left it behind.
     pub async fn catch_up(&self) -> Result<()> {
         let Some(dir) = &self.build else { return Ok(()) };
-        let build = BuildDir::load(Arc::new(RealDisk), dir)?;
         let connected = self.target.connect()?;
+        let build = shell::options::load(&connected, dir)?;
         crate::cli::catch_up::if_behind(&connected, &build).await
     }
 

@@ -1,0 +1,89 @@
+//! The options that name a backup store, with or without a cluster's directory.
+
+use std::path::{Path, PathBuf};
+
+use admin::backup::{BucketKeys, RecoveryKey};
+use admin::config::{Backup, Location};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use clap::Args;
+use shell::options::Target;
+use treasury::restore::Source;
+use treasury::setup::RECOVERY_KEY_FILE;
+use zeroize::Zeroizing;
+
+#[derive(Debug, Args)]
+pub(super) struct BucketArgs {
+    /// Address of a bucket's service, such as https://oss-cn-shanghai.aliyuncs.com
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
+    endpoint: Option<String>,
+    /// Region of the bucket [default: us-east-1]
+    #[arg(long, env = "AWS_REGION")]
+    region: Option<String>,
+    /// File with the CA that signed that service's certificate [default: this machine's CAs]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+}
+
+impl BucketArgs {
+    /// Returns the settings for a URL or a plain path.
+    pub fn settings(&self, named: &str) -> Result<Backup> {
+        let is_path = !named.contains("://") && !named.starts_with("file:");
+        let location = if is_path { Ok(Location::Directory(named.into())) } else { Location::parse(named) };
+        match location.map_err(|error| OpError::new(ErrorKind::Invalid, error))? {
+            Location::Directory(dir) => Ok(Backup::at(&Location::url_of(&dir))),
+            Location::Bucket { .. } => {
+                let missing = "a bucket needs --endpoint, such as https://s3.eu-west-1.amazonaws.com";
+                let endpoint = Some(self.endpoint.clone().context(ErrorKind::Invalid, missing)?);
+                let ca_file = self.ca_file.as_deref().map(std::path::absolute).transpose();
+                let ca_file = ca_file.context(ErrorKind::Invalid, "--ca-file")?;
+                Ok(Backup { endpoint, region: self.region.clone(), ca_file, ..Backup::at(named) })
+            }
+        }
+    }
+
+    /// Returns the store at a URL, as a machine without a cluster's directory reaches it.
+    pub fn source(&self, url: &str, recovery_key: &Path) -> Result<Source> {
+        let backup = self.settings(url)?;
+        Ok(Source {
+            bucket_keys: bucket_keys(&backup),
+            backup,
+            recovery_key: RecoveryKey::load(recovery_key)?,
+        })
+    }
+}
+
+/// Reads a bucket's keys from the variables that S3's tools use. They are no options, which other users could see.
+pub(super) fn bucket_keys(backup: &Backup) -> Option<BucketKeys> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let access_key = variable("AWS_ACCESS_KEY_ID")?;
+    let secret_key = Zeroizing::new(variable("AWS_SECRET_ACCESS_KEY")?);
+    matches!(backup.location(), Ok(Location::Bucket { .. })).then_some(BucketKeys { access_key, secret_key })
+}
+
+/// A store, named by its URL or by its cluster.
+#[derive(Debug, Args)]
+pub(super) struct StoreArgs {
+    #[command(flatten)]
+    pub target: Target,
+    /// URL of the store, in place of a cluster's directory
+    #[arg(long, value_name = "URL", requires = "recovery_key", conflicts_with_all = ["dir", "cluster"])]
+    pub from: Option<String>,
+    /// File with the recovery key
+    #[arg(long, value_name = "FILE")]
+    recovery_key: Option<PathBuf>,
+    #[command(flatten)]
+    bucket: BucketArgs,
+}
+
+impl StoreArgs {
+    pub fn source(&self) -> Result<Source> {
+        if let Some((url, recovery_key)) = self.from.as_ref().zip(self.recovery_key.as_ref()) {
+            return self.bucket.source(url, recovery_key);
+        }
+        let backup = self.target.cluster()?.backup.ok_or_else(super::no_store)?;
+        let beside = Some(self.target.file()?.with_file_name(RECOVERY_KEY_FILE)).filter(|file| file.exists());
+        let missing = "this needs the key from the safe: name its file with --recovery-key";
+        let file = self.recovery_key.clone().or(beside).context(ErrorKind::Invalid, missing)?;
+        Ok(Source { backup, bucket_keys: None, recovery_key: RecoveryKey::load(&file)? })
+    }
+}

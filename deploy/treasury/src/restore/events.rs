@@ -1,0 +1,281 @@
+//! Catches the events of a restored cluster up with the backup store.
+//!
+//! ```text
+//!   for each event, the active one first:  keys and files --> catch up --> revoked keys
+//! ```
+//! Invariant: an event that cannot catch up stays held, and does not keep the others from it.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use access::records;
+use admin::api::{KeysReport, KeysRequest, ResourcesReport};
+use admin::backup::controls::Controls;
+use admin::backup::{Store, StoredBuild};
+use admin::clients;
+use admin::connection::Connected;
+use admin::error::{ErrorKind, OpError, Reason, Result};
+use admin::event::amend::note_event;
+use admin::event::copies;
+use admin::event::distribute::{BuildDir, was_activated};
+use admin::event::resources::ResourceDir;
+use admin::http::json_body;
+use admin::money::catch_up::{Account, CatchUpOptions, catch_up};
+use admin::money::release::Treasury;
+use admin::money::users::UserIds;
+use admin::money::{deletion, gate};
+use http::Method;
+use kvsvr::api::Kv;
+use serde::Serialize;
+use ticket::control::{EventRecord, EventState, key_list_key};
+use ticket::id::BuildId;
+use ticket::keys::KeyList;
+use world::poll::Poll;
+
+const REASON: &str = "restored with the recovery key";
+/// Time in which nodes that have just started elect their leaders and load their files.
+const READY_WITHIN: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Copy, Debug)]
+pub struct EventOptions {
+    pub asks_back_end: bool,
+    /// True if the books of each unfinished event are reconciled afterwards.
+    pub reconciles: bool,
+}
+
+/// The state of an event after a restore.
+#[derive(Debug, Serialize)]
+pub struct RestoredEvent {
+    pub event: String,
+    pub name: String,
+    pub build: BuildId,
+    pub timezone: String,
+    /// Its state in the restored cluster; `None` if the snapshot lacks it, or it was deleted.
+    pub state: Option<EventState>,
+    /// Its build directory; `None` if the store lacks it.
+    pub dir: Option<PathBuf>,
+    pub account: Option<Account>,
+    /// True if its books were reconciled, without a finding.
+    pub is_reconciled: bool,
+    /// The reason why it has not caught up, or does not reconcile.
+    #[serde(serialize_with = "message_of")]
+    pub failure: Option<OpError>,
+    #[serde(skip)]
+    pub user_ids: UserIds,
+}
+
+fn message_of<S: serde::Serializer>(failure: &Option<OpError>, serializer: S) -> Result<S::Ok, S::Error> {
+    failure.as_ref().map(|failure| &failure.message).serialize(serializer)
+}
+
+/// Repeats a step while the nodes are not ready. A silent back end is not waited for.
+pub(super) async fn patiently<T>(step: impl AsyncFn() -> Result<T>) -> Result<T> {
+    let mut poll = Poll::within(READY_WITHIN);
+    loop {
+        match step().await {
+            Err(error) if error.reason() == Some(&Reason::BackEndSilent) => return Err(error),
+            Err(error)
+                if (error.is_transient() || error.reason() == Some(&Reason::Contended))
+                    && poll.again().await => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+pub(super) async fn restore_all(
+    connected: &Connected,
+    store: &Store,
+    controls: &Controls,
+    options: EventOptions,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<RestoredEvent>> {
+    let kv = clients::kv(&connected.cluster, &connected.net, None);
+    let active = patiently(async || Ok(records::event(&kv).await?)).await?.map(|active| active.record.build);
+    let mut builds = store.builds()?;
+    builds.retain(|stored| was_activated(&store.records(stored.build)) || controls.has_event(stored.build));
+    for event in patiently(async || Ok(records::events(&kv).await?)).await? {
+        let EventRecord { build, event, name, .. } = event.record;
+        if builds.iter().all(|stored| stored.build != build) {
+            builds.push(StoredBuild { build, event, name });
+        }
+    }
+    // Nodes do not serve without the active event's plan.
+    builds.sort_by_key(|stored| Some(stored.build) != active);
+    let mut events = Vec::new();
+    for stored in builds {
+        events.push(Box::pin(restore_one(connected, store, &kv, controls, options, stored)).await?);
+    }
+    warnings.extend(patiently(async || push_pages(connected, store).await).await?);
+    Ok(events)
+}
+
+async fn restore_one(
+    connected: &Connected,
+    store: &Store,
+    kv: &dyn Kv,
+    controls: &Controls,
+    options: EventOptions,
+    stored: StoredBuild,
+) -> Result<RestoredEvent> {
+    let StoredBuild { build: id, event, name } = stored;
+    let state_now =
+        async || patiently(async || Ok(records::event_of(kv, id).await?.map(|it| it.record))).await;
+    let saved = state_now().await?;
+    let mut restored = RestoredEvent {
+        event,
+        name,
+        build: id,
+        timezone: String::new(),
+        state: saved.as_ref().map(|event| event.state),
+        dir: None,
+        account: None,
+        is_reconciled: false,
+        failure: None,
+        user_ids: UserIds::default(),
+    };
+    let Some(build) = directory_of(store, id, saved.as_ref()).await? else {
+        let message =
+            "the backup store lacks its build: run `hongbao money catch-up --build DIR` with its directory";
+        restored.failure = Some(OpError::new(ErrorKind::NotFound, message));
+        return Ok(restored);
+    };
+    restored.timezone.clone_from(&build.manifest.timezone);
+    restored.dir = Some(build.path.clone());
+    if deletion::check_kept(kv, id).await.is_err_and(|error| !error.is_transient()) {
+        return Ok(restored);
+    }
+    if saved.is_some() {
+        install_keys(connected, &build)?;
+    }
+    let treasury = Treasury::connect(connected, &build).await?;
+    let wanted = CatchUpOptions {
+        skips_back_end: !options.asks_back_end,
+        reason: REASON.to_owned(),
+        ..CatchUpOptions::default()
+    };
+    let caught_up = patiently(async || catch_up_with(connected, &treasury, controls, &wanted).await).await;
+    let event = state_now().await?;
+    restored.state = event.as_ref().map(|event| event.state);
+    let in_force = directory_of(store, id, event.as_ref()).await?.unwrap_or(build);
+    restored.dir = Some(in_force.path.clone());
+    match caught_up {
+        Ok(account) => {
+            restored.user_ids = patiently(async || account.user_ids(kv).await).await?;
+            restored.account = Some(account);
+        }
+        Err(failure) => restored.failure = Some(failure),
+    }
+    let is_unfinished = restored.state.is_some_and(|state| state != EventState::Ended);
+    if options.reconciles && is_unfinished && restored.failure.is_none() {
+        restored.failure = patiently(async || reconcile(connected, &in_force).await).await.err();
+        restored.is_reconciled = restored.failure.is_none();
+    }
+    Ok(restored)
+}
+
+/// Returns the directory of the edition that `event` runs or, without one, of the last that the log knows.
+pub async fn directory_of(
+    store: &Store,
+    build: BuildId,
+    event: Option<&EventRecord>,
+) -> Result<Option<BuildDir>> {
+    if let Some(event) = event {
+        return BuildDir::fetch(store, build, event.manifest).await;
+    }
+    let mut editions = Vec::new();
+    for manifest in store.editions(build)? {
+        editions.extend(BuildDir::fetch(store, build, manifest).await?);
+    }
+    let original = editions.iter().min_by_key(|edition| edition.manifest.amendments.len());
+    original.map(BuildDir::newest_logged).transpose()
+}
+
+fn install_keys(connected: &Connected, build: &BuildDir) -> Result<()> {
+    let mut editions = build.editions()?;
+    editions.sort_by_key(|edition| edition.manifest.amendments.len());
+    for edition in &editions {
+        for node in &connected.cluster.nodes {
+            edition.install_secrets(node.id, &node.roles, &node.data_dir, None)?;
+        }
+    }
+    Ok(())
+}
+
+/// Catches one build up, with the keys that `controls` have revoked. The treasury must have the directory of the
+/// snapshot's edition. It is safe to repeat.
+pub async fn catch_up_with(
+    connected: &Connected,
+    treasury: &Treasury,
+    controls: &Controls,
+    options: &CatchUpOptions,
+) -> Result<Account> {
+    let build = treasury.build();
+    let id = build.manifest.build;
+    if records::event_of(&*treasury.money().sources().kv, id).await?.is_none() {
+        return catch_up(connected, treasury, options).await;
+    }
+    copies::judge(&build.push(connected).await?, &build.roster)?;
+    if let Some(lost) = controls.event_of(id)? {
+        build.begin_step(connected).await?;
+        note_event(build, &lost).await?;
+    }
+    let Some(keys) = controls.get::<KeyList>(&key_list_key(id))? else {
+        return catch_up(connected, treasury, options).await;
+    };
+    // What was released under a key that was revoked later has to be booked first.
+    let saved: KeysReport = connected.get(&format!("/v1/builds/{id}/keys")).await?;
+    let activated = KeyList {
+        blacklist: saved.revoked.difference(&keys.blacklist).copied().collect(),
+        nodes: saved.nodes.difference(&keys.nodes).copied().collect(),
+        ..KeyList::none()
+    };
+    change_keys(connected, id, "activate", activated).await?;
+    let account = catch_up(connected, treasury, options).await;
+    if !account
+        .as_ref()
+        .is_err_and(|error| error.is_transient() && error.reason() != Some(&Reason::BackEndSilent))
+    {
+        let revoked = KeyList {
+            blacklist: keys.blacklist.difference(&saved.revoked).copied().collect(),
+            nodes: keys.nodes.difference(&saved.nodes).copied().collect(),
+            ..KeyList::none()
+        };
+        change_keys(connected, id, "revoke", revoked).await?;
+    }
+    account
+}
+
+/// Revokes or activates the data keys and the nodes on a list's blacklist.
+async fn change_keys(connected: &Connected, build: BuildId, verb: &str, list: KeyList) -> Result<()> {
+    let KeyList { blacklist: keys, nodes, .. } = list;
+    if keys.is_empty() && nodes.is_empty() {
+        return Ok(());
+    }
+    let request = KeysRequest { keys, nodes, revision: None, reason: REASON.to_owned(), dry_run: false };
+    let path = format!("/v1/builds/{build}/keys/{verb}");
+    connected.call_any::<KeysReport>(|_| false, Method::POST, &path, json_body(&request)?).await.map(drop)
+}
+
+async fn reconcile(connected: &Connected, build: &BuildDir) -> Result<()> {
+    let report = Treasury::connect(connected, build).await?.money().reconcile(connected).await?;
+    Ok(gate::check(&report, &[])?)
+}
+
+/// Sends the nodes every version of the sponsors' pages. Returns a warning for each that the store lacks.
+async fn push_pages(connected: &Connected, store: &Store) -> Result<BTreeSet<String>> {
+    let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
+    let mut warnings = BTreeSet::new();
+    for (version, rollout) in &record.versions {
+        let Some(pages) = ResourceDir::fetch(store, rollout.manifest).await? else {
+            warnings.insert(format!(
+                "the store lacks version {version} of the pages: repeat `hongbao resource publish`"
+            ));
+            continue;
+        };
+        for node in connected.cluster.nodes_with_files() {
+            pages.push_to(connected, &node).await?;
+        }
+    }
+    Ok(warnings)
+}

@@ -1,0 +1,51 @@
+//! The tasks of a treasury that fail just now. The nodes show them to people.
+//!
+//! Invariant: each failure is logged once, and reported only if it lasts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use admin::error::OpError;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Time in which a cluster gets over the loss of a zone.
+const REPORTED_AFTER: Duration = Duration::from_secs(10);
+
+struct Problem {
+    since: Instant,
+    text: String,
+}
+
+#[derive(Default)]
+pub(super) struct Problems(Mutex<BTreeMap<String, Problem>>);
+
+impl Problems {
+    /// Records the last outcome of a task: its error, or `None` if it has succeeded.
+    pub fn note(&self, task: &str, error: Option<&OpError>) {
+        let mut problems = self.0.lock();
+        let Some(error) = error else {
+            if problems.remove(task).is_some() {
+                tracing::info!("{task} works again");
+            }
+            return;
+        };
+        let text = format!("{task}: {error}");
+        let known = problems.remove(task);
+        if known.is_none() {
+            tracing::warn!("{text}");
+        }
+        let since = known.map_or_else(Instant::now, |known| known.since);
+        problems.insert(task.to_owned(), Problem { since, text });
+    }
+
+    pub fn clear_all(&self) {
+        self.0.lock().clear();
+    }
+
+    pub fn lasting(&self) -> Vec<String> {
+        let problems = self.0.lock();
+        let lasting = problems.values().filter(|problem| problem.since.elapsed() >= REPORTED_AFTER);
+        lasting.map(|problem| problem.text.clone()).collect()
+    }
+}

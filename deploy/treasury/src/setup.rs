@@ -1,0 +1,135 @@
+//! Gives a cluster a backup store: its keys, the treasury's certificate, and the table in `cluster.toml`.
+//!
+//! Invariants: it is safe to repeat, and never replaces a key. `cluster.toml` names the store only once that works.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use admin::backup::{BucketKeys, RecoveryKey, Store, StoreKey, connect};
+use admin::config::{Backup, Location, TREASURY};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::security::pki::Authority;
+use serde::Serialize;
+use shell::cluster_dir::{CERTIFICATE_DAYS, ClusterDir};
+use world::UnixMs;
+use world::disk::{Disk, RealDisk};
+
+use crate::directory::{self, write_file};
+
+pub const RECOVERY_KEY_FILE: &str = "recovery.key";
+
+/// A store that is to be set up, or whose setup is repeated.
+pub struct Setup<'a> {
+    pub dir: &'a ClusterDir,
+    /// The new table. It is ignored if `cluster.toml` has one.
+    pub backup: Backup,
+    /// The bucket's keys, unless the directory has them.
+    pub bucket_keys: Option<BucketKeys>,
+    /// True if secrets are to be wrapped as this person wraps keys.
+    pub wraps: bool,
+}
+
+/// The result of a setup.
+#[derive(Debug, Serialize)]
+pub struct Prepared {
+    pub url: String,
+    /// The recovery key, unless it has left this directory.
+    pub recovery_key: Option<PathBuf>,
+    /// True if `cluster.toml` has got its table, so that the nodes have to restart.
+    pub is_new: bool,
+}
+
+#[derive(Serialize)]
+struct Table<'a> {
+    backup: &'a Backup,
+}
+
+impl Setup<'_> {
+    /// Returns the store, and what was done. The store may still belong to another cluster.
+    pub async fn run(self, now: UnixMs) -> Result<(Store, Prepared)> {
+        let cluster = self.dir.cluster()?;
+        let mut table = self.backup.clone();
+        let mut backup = cluster.backup.clone().unwrap_or_else(|| {
+            let mut resolved = table.clone();
+            resolved.resolve(self.dir.path());
+            resolved
+        });
+        backup.validate().map_err(|error| OpError::new(ErrorKind::Invalid, error))?;
+        let is_new = cluster.backup.is_none();
+        if let Ok(Location::Directory(root)) = backup.location()
+            && backup.recovery_public_key.is_none()
+        {
+            RealDisk
+                .create_dir_all(&root)
+                .context(ErrorKind::Other, format_args!("making {}", root.display()))?;
+        }
+        let (key, recovery) = self.keys(&backup)?;
+        let bucket_text = self.bucket_keys.as_ref().map(BucketKeys::to_text);
+        let objects = connect(&backup, self.bucket_keys)?;
+        let store = Store::new(objects, key, &backup, Arc::new(RealDisk), cluster.disk_mark());
+        store.found().await?;
+        if let Some((file, text)) = backup.bucket_keys_file.take().zip(bucket_text) {
+            write_file(&file, text.as_bytes(), self.wraps)?;
+        }
+        let certificate = cluster.tls_dir.as_ref().map(|tls| tls.join(TREASURY).with_extension("crt"));
+        if certificate.is_some_and(|file| !file.exists()) {
+            self.dir.issue_to_treasury(&Authority::open(&self.dir.authority())?, CERTIFICATE_DAYS)?;
+        }
+        table.recovery_public_key = recovery.map(|key| key.signing_key().verifying_key().to_text());
+        if is_new {
+            append_table(self.dir, &table)?;
+        } else if let Some(public) =
+            table.recovery_public_key.filter(|_| backup.recovery_public_key.is_none())
+        {
+            tracing::warn!(
+                "to let the recovery key appoint treasurers, add recovery_public_key = {public:?} to [backup]"
+            );
+        }
+        if store.check_owner().is_ok() {
+            directory::save(self.dir, &store, now).await?;
+        }
+        let recovery_key = Some(self.dir.path().join(RECOVERY_KEY_FILE)).filter(|file| file.exists());
+        Ok((store, Prepared { url: backup.url, recovery_key, is_new }))
+    }
+
+    /// Loads the keys, or generates them for a store that has none.
+    fn keys(&self, backup: &Backup) -> Result<(StoreKey, Option<RecoveryKey>)> {
+        let file = self.dir.path().join(RECOVERY_KEY_FILE);
+        let recovery = file.exists().then(|| RecoveryKey::load(&file)).transpose()?;
+        if backup.key_file.exists() {
+            let key = StoreKey::load(&backup.key_file)?;
+            let recovery = recovery.filter(|recovery| recovery.store_key() == key);
+            return Ok((key, recovery));
+        }
+        let recovery = match recovery {
+            Some(recovery) => recovery,
+            None if backup.recovery_public_key.is_some() => {
+                let message = format!(
+                    "{} is missing: copy it from another machine, or put the recovery key at {} and repeat this",
+                    backup.key_file.display(),
+                    file.display()
+                );
+                return Err(OpError::new(ErrorKind::NotFound, message));
+            }
+            None => {
+                let recovery = RecoveryKey::generate()?;
+                // It is not wrapped, because it has to work when all else is lost.
+                write_file(&file, recovery.to_text().as_bytes(), false)?;
+                recovery
+            }
+        };
+        write_file(&backup.key_file, recovery.store_key().to_text().as_bytes(), self.wraps)?;
+        Ok((recovery.store_key(), Some(recovery)))
+    }
+}
+
+/// Adds the table to the end of `cluster.toml`, and so keeps the operators' comments.
+fn append_table(dir: &ClusterDir, backup: &Backup) -> Result<()> {
+    let file = dir.cluster_file();
+    let doing = format!("adding [backup] to {}", file.display());
+    let text = world::text::read(&RealDisk, &file).context(ErrorKind::Other, &doing)?;
+    let table = toml::to_string(&Table { backup }).context(ErrorKind::Other, &doing)?;
+    RealDisk
+        .publish(&file, format!("{}\n\n{table}", text.trim_end()).as_bytes())
+        .context(ErrorKind::Other, &doing)
+}
