@@ -12,7 +12,7 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 
-install -D -m 644 hongbao@.service -t "$root/usr/lib/systemd/system"
+install -D -m 644 hongbao@.service hongbao-treasury.service -t "$root/usr/lib/systemd/system"
 install -D -m 644 ../alerts/hongbao.yml -t "$root/usr/share/hongbao/alerts"
 install -D -m 644 ../grafana/hongbao.json -t "$root/usr/share/hongbao/grafana"
 install -D -m 644 ../events/spring/* -t "$root/usr/share/hongbao/events/spring"
@@ -42,6 +42,6 @@ Depends: libc6 (>= ${libc%%-*}), libstdc++6, libgcc-s1, passwd, age
 Section: net
 Priority: optional
 Description: red packets for a crowd, through the loss of any one zone
- A node of a three-zone cluster, the commands of its operators, and the simulator for their drills.
+ A node of a three-zone cluster, its treasury, the commands of its operators, and the simulator for their drills.
 END
 dpkg-deb --root-owner-group --build "$root" "$package"

@@ -7,42 +7,41 @@
 //!               session.key                 stays here: it signs users' sessions
 //!               resource.key                stays here: it signs what apps download
 //!               the files of [payout]       for payers
+//!               backup.key  bucket.key      for the treasury
 //!   DIR/ca/                                 stays here: the CA, which issues certificates
 //!   DIR/tls/ca.crt                          for every node: the CAs that it trusts
 //!           a1.crt  a1.key                  a1's own
 //!           edge.crt  edge.key              optional; for nodes that users call
 //!           office.crt  office.key      optional; for nodes that serve the office
+//!           treasury.crt  treasury.key      for the treasury
 //!           person.crt  person.key          stay here: they are the operator's
 //!   DIR/a1/                                 a1's own: secrets of builds; where a1 runs, all its data
 //!   DIR/a1.tar                              a1's bundle: the parts above that are for a1
+//!   DIR/treasury.tar                        the treasury's bundle, if there is a backup store
 //! ```
 //! An unpacked bundle has the same layout, and `hongbao serve` runs in it. The nodes of a dev cluster run in
 //! DIR itself. A key that only one node needs is wrapped by that node's command, and all other keys by the
-//! operators' command. In a bundle, every key is wrapped by its node's command.
+//! operators' command. In a node's bundle, every key is wrapped by its node's command.
 //!
 //! Invariant: a bundle holds nothing that is meant only for other nodes or for operators. Files appear whole
 //! or not at all, and only their owner can read them.
 
+mod bundle;
 pub mod ports;
+mod restored;
 
 use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use admin::cluster::placement::spread;
-use admin::config::{
-    Cluster, Kv, Listeners, Node, OFFICE, Office, PERSON, Queue, TREASURY, all_roles, read_secret,
-};
+use admin::config::{Cluster, Kv, Listeners, Node, OFFICE, Office, PERSON, Queue, TREASURY, all_roles};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::{self, Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
 use payment::payout::settings::Settings;
-use providers::Surroundings;
-use replica::identity;
 use ticket::sign::SigningKey;
-use world::disk::{Disk, RealDisk, publish_with};
+use world::disk::{Disk, RealDisk};
 use world::{NodeId, rng, wrap};
 
 use ports::Ports;
@@ -274,84 +273,6 @@ impl ClusterDir {
     pub fn cluster(&self) -> Result<Cluster> {
         Cluster::load(&self.cluster_file())
     }
-
-    /// Packs all that a node's machine needs, for the user `hongbao` there. Returns `Refused` if the node has
-    /// run in this directory: its disk votes, and a copy of it would vote a second time.
-    pub fn bundle(&self, id: NodeId) -> Result<PathBuf> {
-        let cluster = self.cluster()?;
-        let node = cluster.node(id)?;
-        let own = &node.data_dir;
-        self.check_never_ran(node)?;
-        RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
-        let staged = self.dir.join(format!("{id}.packing"));
-        let bundle = self.bundle_file(id);
-        let packed = self.stage(&cluster, node, &staged).and_then(|parts| {
-            let own = self.inside(own)?;
-            let packed = publish_with(&bundle, |archive| {
-                let mut tar = Command::new("tar");
-                tar.args(["--create", "--file=-", "--sort=name", "--mode=u=rwX,go=", "--owner=hongbao:0"]);
-                tar.args(["--group=hongbao:0", "--directory"]).arg(&staged);
-                // The folders themselves too: root's umask might close them to the node.
-                let folders =
-                    [SECRETS, CERTIFICATES].into_iter().filter(|folder| staged.join(folder).exists());
-                tar.arg("--no-recursion").args(folders).arg("--recursion").args(&parts);
-                tar.arg("--directory").arg(&self.dir).arg(CLUSTER_FILE).arg(own);
-                let ended = tar.stdout(archive.try_clone()?).status()?;
-                if ended.success() { Ok(()) } else { Err(io::Error::other(format!("tar: {ended}"))) }
-            });
-            packed.context(ErrorKind::Other, format_args!("packing {}", bundle.display()))
-        });
-        // It may not have been made.
-        let _ = fs::remove_dir_all(&staged);
-        packed.map(|()| bundle)
-    }
-
-    /// Reads and wraps what [`ClusterDir::bundle`] would pack, and returns the bundle's path. It writes nothing.
-    pub fn try_bundle(&self, id: NodeId) -> Result<PathBuf> {
-        let cluster = self.cluster()?;
-        let node = cluster.node(id)?;
-        self.check_never_ran(node)?;
-        for (file, _) in node_files(&cluster, node)? {
-            self.inside(&file)?;
-        }
-        self.inside(&node.data_dir)?;
-        Ok(self.bundle_file(id))
-    }
-
-    fn bundle_file(&self, id: NodeId) -> PathBuf {
-        self.dir.join(format!("{id}.tar"))
-    }
-
-    fn check_never_ran(&self, node: &Node) -> Result<()> {
-        let id = node.id;
-        if node.data_dir.join(identity::FILE_NAME).exists() {
-            let hint = "bundles are only for clusters that `hongbao cluster init` created";
-            let message =
-                format!("{id} has run in {}, and its disk must not be copied: {hint}", self.dir.display());
-            return Err(OpError::new(ErrorKind::Refused, message));
-        }
-        Ok(())
-    }
-
-    /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their
-    /// paths there.
-    fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
-        let files = node_files(cluster, node)?;
-        let copy = |(file, content): (PathBuf, Vec<u8>)| {
-            let part = self.inside(&file)?;
-            let copy = staged.join(part);
-            let made = RealDisk.create_dir_all(copy.parent().unwrap_or(staged));
-            made.and_then(|()| RealDisk.publish(&copy, &content))
-                .context(ErrorKind::Other, copy.display())?;
-            Ok(part.to_owned())
-        };
-        files.into_iter().map(copy).collect()
-    }
-
-    fn inside<'p>(&self, part: &'p Path) -> Result<&'p Path> {
-        let inside = part.strip_prefix(&self.dir).map_err(|_| "name it by a path relative to cluster.toml");
-        inside.context(ErrorKind::Invalid, format_args!("packing {}", part.display()))
-    }
 }
 
 /// A new cluster, and the private halves of the keys that it names.
@@ -408,49 +329,6 @@ fn describe(
 
 fn secret() -> Result<[u8; 32]> {
     rng::secret_bytes().context(ErrorKind::Other, "generating a secret")
-}
-
-/// Returns a node's secrets and certificates, as its machine is to have them.
-fn node_files(cluster: &Cluster, node: &Node) -> Result<Vec<(PathBuf, Vec<u8>)>> {
-    let mut files = Vec::new();
-    let read = |file: &Path| RealDisk.read(file).context(ErrorKind::NotFound, file.display());
-    let for_payouts = cluster.payout_secrets_of(node);
-    for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
-        let found = read(&secret)?;
-        let is_own = secret.ends_with(format!("{}.key", node.id));
-        let content = if is_own && !wrap::is_plain(&found) {
-            found
-        } else {
-            file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?
-        };
-        let is_for_browsers = secret.ends_with("edge.key") || secret.ends_with(format!("{OFFICE}.key"));
-        let certificate = (is_own || is_for_browsers).then(|| secret.with_extension("crt"));
-        for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {
-            files.push((file.clone(), read(&file)?));
-        }
-        files.push((secret, content));
-    }
-    files.extend(payout_files(cluster, node)?);
-    Ok(files)
-}
-
-/// Returns the back end's files as a node is to have them; none unless it is a payer.
-fn payout_files(cluster: &Cluster, node: &Node) -> Result<Vec<(PathBuf, Vec<u8>)>> {
-    let Some(settings) = cluster.payout_of(node) else { return Ok(Vec::new()) };
-    // A file that the payer could not use is found here, and not during the event.
-    providers::open(settings, &Surroundings::real()).context(ErrorKind::Invalid, "packing [payout]")?;
-    let mut files = Vec::new();
-    for file in cluster.payout_secrets_of(node) {
-        let text = RealDisk.read(&file).and_then(|found| wrap::unwrapped(&found));
-        let text = text.context(ErrorKind::Invalid, file.display())?;
-        let content = file_for(node, str::from_utf8(&text).context(ErrorKind::Invalid, file.display())?)?;
-        files.push((file, content));
-    }
-    for file in cluster.public_payout_files_of(node) {
-        let content = RealDisk.read(&file).context(ErrorKind::NotFound, file.display())?;
-        files.push((file, content));
-    }
-    Ok(files)
 }
 
 /// Returns the file for a secret of the operators.

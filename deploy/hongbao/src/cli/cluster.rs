@@ -9,6 +9,7 @@ use admin::config::{Cluster, DATA_GROUPS_MAX, Kv, Node, Office, PARTITIONS_MAX, 
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::NodeRole;
 use clap::{Args, Subcommand};
+use serde_json::json;
 use shell::cluster_dir::ports::{PortChoice, Ports};
 use shell::cluster_dir::{self, ClusterDir, Purpose, Shape};
 use shell::options::DIR_VARIABLE;
@@ -21,6 +22,12 @@ use super::dry_run;
 
 /// Lowest port that a process without privileges can bind.
 const UNPRIVILEGED_PORT_MIN: u16 = 1024;
+const UNPACK_BUNDLES: &str =
+    "Unpack each bundle on its node's machine, as root: tar -xf a1.tar -C /var/lib/hongbao";
+const UNPACK_DATA: &str = "Before a restored node first starts, move its old data away, and unpack its new \
+    data: tar -xf a1-data.tar -C /var/lib/hongbao\nThen delete that file: unpacking it again destroys the \
+    node's disk.";
+const UNPACK_TREASURY: &str = "On finance's machine: tar -xf treasury.tar -C /var/lib/hongbao-treasury";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -237,17 +244,35 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
         }
         ClusterCommand::Bundle { dir, dry_run: false } => ClusterDir::load(&dir)?,
     };
+    pack_bundles(&made, format)
+}
+
+fn pack_bundles(made: &ClusterDir, format: Format) -> Result<()> {
     let cluster = made.cluster()?;
     let office = cluster.office_urls();
     let nodes = cluster.nodes;
+    made.pack_restored_data()?;
     let bundle = |node: &Node| -> Result<String> { Ok(made.bundle(node.id)?.display().to_string()) };
     let bundles =
         for_each_node(&nodes, "bundles are packed", bundle).into_iter().collect::<Result<Vec<String>>>()?;
-    print(format, &serde_json::json!({ "bundles": bundles, "office": office }), |_| {
-        let next = "Unpack each bundle on its node's machine, as root: tar -xf a1.tar -C /var/lib/hongbao";
-        let office = office.first().map(|url| format!("\nThe office will be at {url}")).unwrap_or_default();
-        format!("{}\n{next}{office}", bundles.join("\n"))
-    })
+    let treasury = made.bundle_treasury()?.map(|file| file.display().to_string());
+    let data = restored_data(made)?;
+
+    let mut lines: Vec<String> = bundles.iter().chain(&data).chain(&treasury).cloned().collect();
+    lines.push(UNPACK_BUNDLES.to_owned());
+    if !data.is_empty() {
+        lines.push(UNPACK_DATA.to_owned());
+    }
+    if treasury.is_some() {
+        lines.push(UNPACK_TREASURY.to_owned());
+    }
+    lines.extend(office.first().map(|url| format!("The office will be at {url}")));
+    let shown = json!({ "bundles": bundles, "office": office, "treasury": treasury, "restored_data": data });
+    print(format, &shown, |_| lines.join("\n"))
+}
+
+fn restored_data(made: &ClusterDir) -> Result<Vec<String>> {
+    Ok(made.restored_data()?.iter().map(|file| file.display().to_string()).collect())
 }
 
 /// Shows the cluster that `cluster init` would create.
@@ -261,7 +286,7 @@ fn show_described(cluster: &Cluster, dir: &Path, format: Format) -> Result<()> {
         dir.display(),
         table(&["node", "roles", "edge", "admin"], rows)
     );
-    let shown = serde_json::json!({ "nodes": cluster.nodes, "office": cluster.office_urls() });
+    let shown = json!({ "nodes": cluster.nodes, "office": cluster.office_urls() });
     dry_run::report(format, shown, &text)
 }
 
@@ -271,8 +296,13 @@ fn try_bundles(made: &ClusterDir, format: Format) -> Result<()> {
     for node in &cluster.nodes {
         bundles.push(made.try_bundle(node.id)?.display().to_string());
     }
-    let text: String = bundles.iter().map(|bundle| format!("would pack {bundle}\n")).collect();
-    dry_run::report(format, serde_json::json!({ "bundles": bundles, "office": cluster.office_urls() }), &text)
+    let treasury = made.try_bundle_treasury()?.map(|file| file.display().to_string());
+    let data = restored_data(made)?;
+    let files = bundles.iter().chain(&data).chain(&treasury);
+    let text: String = files.map(|file| format!("would pack {file}\n")).collect();
+    let office = cluster.office_urls();
+    let shown = json!({ "bundles": bundles, "office": office, "treasury": treasury, "restored_data": data });
+    dry_run::report(format, shown, &text)
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use admin::api::{NodeReport, RevokeRequest};
-use admin::config::{Cluster, PERSON};
+use admin::config::{Cluster, PERSON, TREASURY};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
+use admin::security::people::check_not_treasury;
 use admin::security::pki::{self, Authority, PersonRole, Subject};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
@@ -187,7 +188,8 @@ fn try_rotate(authority: &Authority, finish: bool) -> Result<&'static str> {
 /// Returns the holders of the certificates that a command without names issues.
 fn everybody(cluster: &Cluster) -> Vec<String> {
     let nodes = cluster.nodes.iter().map(|node| node.id.to_string());
-    nodes.chain(["operator".to_owned()]).collect()
+    let treasury = cluster.backup.as_ref().map(|_| TREASURY.to_owned());
+    nodes.chain(treasury).chain(["operator".to_owned()]).collect()
 }
 
 fn say(format: Format, path: &Path, what: &str) -> Result<()> {
@@ -200,6 +202,9 @@ impl Issue {
         let made = ClusterDir::load(&self.place.dir)?;
         let cluster = made.cluster()?;
         let authority = Authority::open(&made.authority())?;
+        if cluster.backup.is_some() {
+            self.names.iter().try_for_each(|name| check_not_treasury(name))?;
+        }
         if self.place.dry_run {
             let holders = self.holders(&made, &cluster)?;
             let text = format!("would issue certificates for {} days to {}", self.days, holders.join(", "));
@@ -227,6 +232,9 @@ impl Issue {
             lines.push(
                 "For nodes on other machines, run `hongbao cluster bundle`, and unpack each bundle there.",
             );
+        }
+        if cluster.backup.is_some() && self.names.is_empty() {
+            lines.push("Unpack treasury.tar again, restart the treasury, and run `hongbao backup save`.");
         }
         if !people.is_empty() {
             lines.push("Copy each person's files from people/NAME/ to that person's `tls_dir`.");

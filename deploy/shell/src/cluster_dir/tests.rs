@@ -1,7 +1,9 @@
 //! Tests of a cluster's directory and its bundles.
 
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
+use replica::identity;
 use world::subject::NodeRole;
 
 use super::*;
@@ -136,4 +138,58 @@ fn only_nodes_that_serve_the_office_get_its_certificate() {
         let names = tar(&["--list"], &made.bundle(id(name)).expect("packed"));
         assert_eq!(["office.crt", "office.key"].map(|file| names.contains(file)), [serves; 2], "{names}");
     }
+}
+
+#[test]
+fn the_treasurys_bundle_has_its_own_keys_and_no_others() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let made = create(dir.path(), &["a1", "b1", "c1"]).expect("made");
+    assert_eq!(made.bundle_treasury().expect("no store"), None);
+
+    let text = fs::read_to_string(made.cluster_file()).expect("readable");
+    let table = "[backup]\nurl = 's3://safe'\nendpoint = 'https://s3.example'\nca_file = 'bucket.crt'";
+    fs::write(made.cluster_file(), format!("{text}\n{table}")).expect("written");
+    assert_eq!(made.bundle_treasury().expect_err("no keys yet").kind, ErrorKind::NotFound);
+
+    for file in ["secrets/backup.key", "secrets/bucket.key", "bucket.crt", "recovery.key"] {
+        fs::write(made.path().join(file), file).expect("written");
+    }
+    let authority = Authority::open(&made.authority()).expect("a CA");
+    made.issue_to_treasury(&authority, CERTIFICATE_DAYS).expect("issued");
+    let bundle = made.bundle_treasury().expect("packed").expect("a store");
+    let listing = tar(&["--list"], &bundle);
+    let names: Vec<&str> = listing.lines().collect();
+    assert_eq!(names[..3], ["secrets/", "tls/", CLUSTER_FILE]);
+    assert_eq!(names[3..6], ["secrets/backup.key", "secrets/bucket.key", "bucket.crt"]);
+    assert_eq!(names[6..], ["tls/ca.crt", "tls/treasury.crt", "tls/treasury.key"]);
+}
+
+/// Returns a cluster's directory as a restore leaves it.
+fn restore(dir: &Path) -> ClusterDir {
+    let made = create(dir, &["a1", "b1", "c1"]).expect("made");
+    fs::create_dir_all(made.path().join("a1")).expect("made");
+    fs::write(made.path().join("a1").join(identity::FILE_NAME), "first start").expect("written");
+    made.mark_restored().expect("marked");
+    made
+}
+
+#[test]
+fn a_restored_disk_is_packed_once_and_is_in_no_bundle() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let made = restore(dir.path());
+    for _ in 0..2 {
+        made.pack_restored_data().expect("packed");
+        let bundle = made.bundle(id("a1")).expect("packed");
+        assert!(!tar(&["--list"], &bundle).contains(identity::FILE_NAME));
+        let archives = made.restored_data().expect("listed");
+        assert_eq!(tar(&["--list"], &archives[0]), "a1/\na1/member.json\n");
+    }
+}
+
+#[test]
+fn a_restored_disk_that_has_voted_since_is_not_packed() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let made = restore(dir.path());
+    fs::write(made.path().join("a1").join(identity::FILE_NAME), "second start").expect("written");
+    assert_eq!(made.pack_restored_data().expect_err("it has run").kind, ErrorKind::Refused);
 }
