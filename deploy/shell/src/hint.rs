@@ -55,7 +55,12 @@ impl Invocation {
             let value = matches.try_get_raw(id).ok()??.next()?;
             (matches.value_source(id) == Some(ValueSource::CommandLine)).then(|| PathBuf::from(value))
         };
-        let cluster = ["dir", "cluster"].into_iter().find_map(|long| Some((long, typed(long)?)));
+        // A restore's `--dir` names a cluster that does not exist yet.
+        let is_new = option(command, "dir").is_some()
+            && option(command, "cluster").is_none()
+            && typed("from").is_some();
+        let cluster =
+            ["dir", "cluster"].into_iter().find_map(|long| Some((long, typed(long)?))).filter(|_| !is_new);
         Invocation {
             program,
             verb: command.get_name().to_owned(),

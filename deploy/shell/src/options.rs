@@ -136,7 +136,13 @@ pub fn newest(connected: &Connected, dir: &Path) -> Result<BuildDir> {
 /// Does the same for a command that must not wait for the backup store. It may keep to an outdated directory.
 pub fn newest_at_hand(connected: &Connected, dir: &Path) -> Result<BuildDir> {
     let named = load(connected, dir)?;
-    Ok(announce(dir, block_on(named.newest(connected))?))
+    match block_on(named.newest(connected)) {
+        Err(doubt) if doubt.kind == ErrorKind::Conflict => {
+            eprintln!("hongbao: warning: {doubt}");
+            Ok(named)
+        }
+        newest => Ok(announce(dir, newest?)),
+    }
 }
 
 /// Loads a build directory, with its records in the cluster's backup store if there is one.
@@ -164,10 +170,15 @@ fn load_without_nodes(target: &Target, dir: &Path) -> Result<BuildDir> {
     Ok(if is_stored { attached } else { named })
 }
 
+/// Does the same for a command without options for a cluster, which only its environment can name.
+pub fn load_offline(dir: &Path) -> Result<BuildDir> {
+    load_without_nodes(&Target { dir: None, cluster: None }, dir)
+}
+
 /// Returns the directory that has replaced `dir` according to the build's records. It needs no cluster, and
 /// leaves it to the command to report a directory that cannot be read.
 pub fn logged_successor(dir: &Path) -> Option<BuildDir> {
-    let named = load_without_nodes(&Target { dir: None, cluster: None }, dir).ok()?;
+    let named = load_offline(dir).ok()?;
     named.newest_logged().ok().filter(|newest| newest.digest != named.digest)
 }
 

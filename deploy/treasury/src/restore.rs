@@ -90,14 +90,21 @@ async fn choose_snapshot(
 ) -> Result<(StoredSnapshot, SnapshotFile, Contents)> {
     let mut failure =
         OpError::new(ErrorKind::NotFound, "the backup store has no such snapshot: see `hongbao backup list`");
-    for stored in store.snapshots()?.into_iter().filter(|stored| number.is_none_or(|it| it == stored.number))
-    {
+    let mut snapshots = store.snapshots()?;
+    let events = snapshots.first().map(|newest| newest.manifests.clone()).unwrap_or_default();
+    // The log has everything since an older snapshot, except the beginning of an event.
+    snapshots.retain(|stored| match number {
+        Some(number) => stored.number == number,
+        None => events.keys().all(|build| stored.manifests.contains_key(build)),
+    });
+    for stored in snapshots {
         match SnapshotFile::fetch(store, &stored, now).await {
             Ok((file, contents)) => return Ok((stored, file, contents)),
-            // The log has everything since any older one.
             Err(error) if error.kind == ErrorKind::Unverified => {
                 tracing::warn!("snapshot {} cannot be used: {error}", stored.number);
-                failure = error;
+                let message =
+                    format!("{error}. To go on from an older one, which may lack an event, use --snapshot");
+                failure = error.with_message(message);
             }
             Err(error) => return Err(error),
         }
@@ -207,7 +214,10 @@ impl Restore {
         let mut events = caught_up?;
         stopped?;
 
-        nodes::remove_plain_keys(&cluster)?;
+        if !is_rehearsal {
+            warnings.extend(nodes::wrap_keys(&cluster, &store).await?);
+            ClusterDir::load(home)?.mark_restored()?;
+        }
         target::place_builds(home, &self.dir, &mut events)?;
         let restored = Restored {
             dir: self.dir.clone(),

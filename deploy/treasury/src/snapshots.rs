@@ -27,13 +27,13 @@ const EVERY_DURING_EVENT: Duration = Duration::from_secs(600);
 const EVERY_OTHERWISE: Duration = Duration::from_secs(3_600);
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Returns true if the `newest` snapshot is too old, or lacks the plan in force of one of the cluster's `events`.
+/// Returns true if the `newest` snapshot is too old, or one of the cluster's `events` has begun, was amended or has
+/// ended since.
 pub fn is_due(newest: Option<&StoredSnapshot>, cluster: &str, events: &[EventRecord], now: UnixMs) -> bool {
     let Some(newest) = newest.filter(|newest| newest.cluster == cluster) else { return true };
-    let lacks_plan = events.iter().any(|event| newest.manifests.get(&event.build) != Some(&event.manifest));
     let has_unfinished = events.iter().any(|event| event.state != EventState::Ended);
     let interval = if has_unfinished { EVERY_DURING_EVENT } else { EVERY_OTHERWISE };
-    lacks_plan || now.since(newest.saved_ms) >= interval
+    !newest.has_events(events) || now.since(newest.saved_ms) >= interval
 }
 
 /// A snapshot on this machine's disk. Dropping it deletes the file.
@@ -127,12 +127,12 @@ pub async fn save(connected: &Connected, store: &Store, now: UnixMs) -> Result<S
     store.check_owner()?;
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     // They are read first, so the snapshot has at least these.
-    let events = records::events(&kv).await?;
-    let manifests = events.iter().map(|event| (event.record.build, event.record.manifest)).collect();
+    let events: Vec<EventRecord> =
+        records::events(&kv).await?.into_iter().map(|event| event.record).collect();
     let file = SnapshotFile::new(store, now)?;
     let contents = snapshot::save(connected, |pieces| file.receive(pieces)).await?;
     controls::keep(store, &kv, Look::Always).await?;
-    let saved = store.add_snapshot(file.path(), contents.saved_ms, manifests).await?;
+    let saved = store.add_snapshot(file.path(), contents.saved_ms, &events).await?;
     if let Err(error) = store.prune().await {
         tracing::warn!("cannot delete old snapshots; the next backup tries again: {error}");
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use payment::payout::settings::DAY;
 use serde::{Deserialize, Serialize};
+use ticket::control::{EventRecord, EventState};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::UnixMs;
@@ -40,6 +41,8 @@ pub struct StoredSnapshot {
     pub cluster: String,
     /// The manifest in force of each event that it is sure to have.
     pub manifests: BTreeMap<BuildId, Digest>,
+    /// Those of these events that had ended.
+    pub ended: BTreeSet<BuildId>,
     pub blob: Blob,
 }
 
@@ -50,6 +53,17 @@ pub struct StoredDirectory {
     pub settings: Digest,
     /// Its files, sealed for the recovery key.
     pub blob: Blob,
+}
+
+impl StoredSnapshot {
+    /// Returns true if it has exactly these events, each with its plan and its end.
+    pub fn has_events(&self, events: &[EventRecord]) -> bool {
+        let has = |event: &EventRecord| {
+            self.manifests.get(&event.build) == Some(&event.manifest)
+                && self.ended.contains(&event.build) == (event.state == EventState::Ended)
+        };
+        self.manifests.len() == events.len() && events.iter().all(has)
+    }
 }
 
 /// Returns the snapshots that are no longer needed. `snapshots` has the newest first.
@@ -78,6 +92,7 @@ mod tests {
             saved_ms: UnixMs(hour * 3_600_000),
             cluster: "dev".to_owned(),
             manifests: BTreeMap::new(),
+            ended: BTreeSet::new(),
             blob: Blob { folder: String::new(), parts: Vec::new(), bytes: 0 },
         };
         let snapshots: Vec<StoredSnapshot> = (0..240).rev().map(snapshot).collect();

@@ -14,11 +14,12 @@ use futures_util::future::{BoxFuture, try_join_all};
 use kvsvr::api::Kv;
 use payment::payout::log::PayoutLog;
 use payment::payout::{lasting, store};
+use payment::restored;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::control::{
     EVENT_KEY, EventRecord, ISSUER_PREFIX, KEY_LIST_PREFIX, NAME_KEY, PAST_PREFIX, RESOURCES_KEY,
-    REVOKED_KEY, SESSIONS_KEY, decode, past_key,
+    REVOKED_KEY, SESSIONS_KEY, decode, key_list_key, past_key,
 };
 use ticket::id::BuildId;
 use ticket::keys::endorsement::ENDORSEMENT_PREFIX;
@@ -48,7 +49,7 @@ const JUDGED: [&str; 4] = [EVENT_KEY, PAST_PREFIX, KEY_LIST_PREFIX, APPROVAL_PRE
 pub struct Controls {
     cluster: String,
     /// The length of that cluster's journal of commands.
-    journal_entries: u64,
+    pub journal_entries: u64,
     pub records: BTreeMap<String, Base64>,
 }
 
@@ -117,8 +118,11 @@ pub fn keep<'a>(store: &'a Store, kv: &'a dyn Kv, look: Look) -> BoxFuture<'a, R
         let pairs = ranges.into_iter().flat_map(|range| range.pairs);
         let records =
             pairs.map(|pair| (String::from_utf8_lossy(&pair.key).into_owned(), Base64(pair.value.to_vec())));
-        let current =
+        let mut current =
             Controls { cluster: store.cluster().to_owned(), journal_entries, records: records.collect() };
+        for restored in restored::read_all(kv).await?.iter().filter(|restored| restored.is_behind()) {
+            current.inherit(&logged, restored.build)?;
+        }
         let is_outdated = is_own && journal_entries < logged.journal_entries;
         if !is_outdated {
             match store.set(NOTE, &current).await {
@@ -133,6 +137,21 @@ pub fn keep<'a>(store: &'a Store, kv: &'a dyn Kv, look: Look) -> BoxFuture<'a, R
 }
 
 impl Controls {
+    /// Keeps the lost cluster's event and revoked keys of a build that has yet to catch up with them.
+    fn inherit(&mut self, logged: &Controls, build: BuildId) -> Result<()> {
+        let is_active = |controls: &Controls| {
+            Ok::<_, OpError>(
+                controls.get::<EventRecord>(EVENT_KEY)?.is_some_and(|event| event.build == build),
+            )
+        };
+        let key_in = |is_active| if is_active { EVENT_KEY.to_owned() } else { past_key(build) };
+        let event = (key_in(is_active(logged)?), key_in(is_active(self)?));
+        for (from, to) in [event, (key_list_key(build), key_list_key(build))] {
+            self.records.extend(logged.records.get(&from).map(|value| (to, value.clone())));
+        }
+        Ok(())
+    }
+
     fn covers(&self, other: &Controls) -> bool {
         self.cluster == other.cluster && self.journal_entries >= other.journal_entries
     }

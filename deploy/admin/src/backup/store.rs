@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use payment::records::{LogError, RecordFolder, RecordLog, StoreFault};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use ticket::control::{EventRecord, EventState};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::clock::SystemClock;
@@ -316,12 +317,12 @@ impl Store {
         Ok(snapshots)
     }
 
-    /// Uploads a verified snapshot, reads it back, and only then lists it.
+    /// Uploads a verified snapshot, reads it back, and only then lists it. It has at least these `events`.
     pub async fn add_snapshot(
         &self,
         file: &Path,
         saved_ms: UnixMs,
-        manifests: BTreeMap<BuildId, Digest>,
+        events: &[EventRecord],
     ) -> Result<StoredSnapshot> {
         let vault = &self.site.vault;
         let id = random_name()?;
@@ -329,8 +330,19 @@ impl Store {
         vault.verify(&blob).await?;
         self.refresh().await?;
         let number = self.snapshots()?.first().map_or(1, |newest| newest.number + 1);
-        let snapshot =
-            StoredSnapshot { id, number, saved_ms, cluster: self.cluster().to_owned(), manifests, blob };
+        let snapshot = StoredSnapshot {
+            id,
+            number,
+            saved_ms,
+            cluster: self.cluster().to_owned(),
+            manifests: events.iter().map(|event| (event.build, event.manifest)).collect(),
+            ended: events
+                .iter()
+                .filter(|it| it.state == EventState::Ended)
+                .map(|event| event.build)
+                .collect(),
+            blob,
+        };
         self.set(&format!("snapshots/{}", snapshot.id), &snapshot).await?;
         Ok(snapshot)
     }

@@ -57,7 +57,7 @@ impl BuildDir {
 
     /// Finds the directory of the edition that `event` runs. `Conflict` if two lie beside this one and keep their own
     /// records: one is a backup, and renewing it would erase what a command had logged there.
-    fn locate(&self, event: &EventRecord) -> Result<Option<BuildDir>> {
+    pub(crate) fn locate(&self, event: &EventRecord) -> Result<Option<BuildDir>> {
         let mut found = self.editions()?;
         found.retain(|found| found.digest == event.manifest);
         let neighbours: Vec<PathBuf> = self.neighbours().collect();

@@ -11,7 +11,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
+use kvsvr::api::Kv;
 use payment::payout::log::{self, PayoutLog, is_log_file};
+use payment::payout::purse::{Order, OrderState, Purse};
+use payment::payout::store::Purses;
 use payment::records::{Change, LogError, RecordFolder, RecordLog, adopted_prefix};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
@@ -139,6 +142,7 @@ impl BuildDir {
             let begun = async {
                 self.enter(&store).await?;
                 let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+                self.log_unfinished(&kv).await?;
                 controls::keep(&store, &kv, Look::AfterCommands).await
             };
             match begun.await {
@@ -174,6 +178,25 @@ impl BuildDir {
         outcome
     }
 
+    /// Logs what an interrupted step may have done to the purses, before another step can rely on it.
+    async fn log_unfinished(&self, kv: &dyn Kv) -> Result<()> {
+        if self.unfinished_steps().is_empty() {
+            return Ok(());
+        }
+        let is_touched = |purse: &Purse| {
+            let is_treasurers = |order: &Order| order.by_file || order.state == OrderState::Refused;
+            !purse.lapsed.is_zero() || purse.orders.iter().any(is_treasurers)
+        };
+        let mut purses = Purses::new(kv, self.manifest.build);
+        while let Some(mut page) =
+            purses.next_page().await.map_err(|it| OpError::repeatable("reading purses", it))?
+        {
+            page.retain(|purse| is_touched(purse) && purse.release.is_signed_by(&self.signer));
+            self.payout_log().keep_purses(&page).await?;
+        }
+        Ok(())
+    }
+
     /// Describes the steps that had begun, and whose results the store lacks.
     pub fn unfinished_steps(&self) -> Vec<String> {
         let notes = self.records.stored_notes(UNFINISHED_PREFIX).into_iter();
@@ -183,6 +206,11 @@ impl BuildDir {
     /// Asks the treasury to follow this build. The nodes still hold it to what two treasurers have approved.
     pub(crate) async fn ask_treasury_to_follow(&self) -> Result<()> {
         Ok(self.records.set_note(FOLLOW, b"").await?)
+    }
+
+    /// Takes that request back, for a launch that is repeated without `--follow` before its activation.
+    pub(crate) async fn keep_treasury_from_following(&self) -> Result<()> {
+        Ok(self.records.remove_note(FOLLOW).await?)
     }
 
     /// Returns true if the build was launched with `--follow` in a cluster with a store.

@@ -5,8 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ticket::control::{EventRecord, EventState};
 use ticket::money::Fen;
 use tokio::time::{Instant, sleep};
+use world::UnixMs;
 use world::poll::Poll;
 
 use super::{Notice, Pending, Procedure};
@@ -14,7 +16,9 @@ use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::{self, copies};
-use crate::money::release::{ApprovedLimits, Ending, FollowOptions, Followed, Progress, Treasury};
+use crate::money::release::{
+    ApprovedLimits, Ending, FollowOptions, Followed, Progress, SETTLED_WITHIN, Treasury,
+};
 use crate::security::agenda::{self, AgendaStep, PayLimits};
 use crate::text::{local_time, span};
 
@@ -131,7 +135,10 @@ impl<'a> Procedure<'a> {
         let mut push_at = Instant::now() + PUSH_EVERY;
         loop {
             let (event, now) = event::of_build(self.connected, self.build.manifest.build).await?;
-            let Some(event) = event.filter(|event| event.accepts_opens(now)) else { return Ok(false) };
+            let Some(event) = event else { return Ok(false) };
+            if !event.accepts_opens(now) {
+                return self.has_leftovers(&event, now).await;
+            }
             if event.slots.iter().any(|window| event.has_begun(window.slot, now)) {
                 return Ok(true);
             }
@@ -148,6 +155,16 @@ impl<'a> Procedure<'a> {
             self.supply_nodes(&mut push_at).await;
             poll.again().await;
         }
+    }
+
+    /// Returns true if an event that takes no more opens may have some to release, as a treasury finds when it takes
+    /// over from another one.
+    async fn has_leftovers(&self, event: &EventRecord, now: UnixMs) -> Result<bool> {
+        if !self.build.records.is_in_store() || event.state == EventState::Ended {
+            return Ok(false);
+        }
+        let end = event.last_ticket_ends().plus(SETTLED_WITHIN).plus(self.money.delay(None).await?);
+        Ok(now.plus(LOOK_EVERY) < end && event.slots.iter().any(|window| event.has_begun(window.slot, now)))
     }
 
     /// Returns once the event has an approved budget or an end beyond the follower's limits.

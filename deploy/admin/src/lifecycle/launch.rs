@@ -147,6 +147,8 @@ impl<'a> Procedure<'a> {
                 self.build.begin_step(self.connected).await?;
                 self.money.promise_delay(options.delay).await?;
                 self.build.ask_treasury_to_follow().await?;
+            } else {
+                self.build.keep_treasury_from_following().await?;
             }
             self.step("activating the event");
             self.activate(options, false).await

@@ -8,12 +8,12 @@
 //! neither the event nor its payouts. A build of which nothing was ever released needs no approval.
 
 mod account;
+mod closures;
 mod directories;
 mod doubts;
 mod failure;
 mod nodes;
 mod ownership;
-mod refunded;
 mod statement;
 mod work;
 
@@ -444,8 +444,8 @@ impl Run<'_> {
         is_vouched: bool,
         has_unanswered: bool,
     ) -> Result<()> {
-        if survey.log.has_refund && self.restored.is_behind() {
-            refunded::keep_closed(self.connected, self.id(), &self.options.reason).await?;
+        if self.restored.is_behind() {
+            closures::repeat(self.connected, self.id(), survey.log.has_refund).await?;
         }
         let may_lack_bank_files = self.situation(survey, account).may_lack_bank_files();
         let step = CatchUpStep::Finish {

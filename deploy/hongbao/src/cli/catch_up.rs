@@ -256,9 +256,7 @@ fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
             lost.iter().take(LISTED_MAX).map(row),
         ));
     }
-    lines.push(
-        "Wins after the last snapshot and the last reconcile are known only to their users' apps.".to_owned(),
-    );
+    lines.push("Wins that no saved journal has are known only to their users' apps.".to_owned());
     let unfinished = account.unfinished_steps.iter();
     lines.extend(
         unfinished.map(|step| format!("This had begun, and its result is lost, so repeat it: {step}.")),
@@ -297,6 +295,16 @@ fn next_steps(account: &Account) -> Vec<String> {
         Some(doubt) => format!("Later slots do not run: {doubt}"),
         None => format!("If the event was still running: `hongbao resume --build {dir}`"),
     });
+    steps.extend(open_questions(account));
+    steps.push("If payouts had begun: `hongbao payout resume`".to_owned());
+    let others = account.still_behind.iter();
+    steps.extend(others.map(|other| format!("Catch up event {} (build {}) too.", other.event, other.build)));
+    steps
+}
+
+/// Lists what the catch-up could not find out.
+pub(super) fn open_questions(account: &Account) -> Vec<String> {
+    let mut steps = Vec::new();
     if account.needs_bank_files {
         steps.push(
             "Import every file that went to a bank since the snapshot: `hongbao payout import`".to_owned(),
@@ -304,11 +312,8 @@ fn next_steps(account: &Account) -> Vec<String> {
     }
     if account.restored.as_ref().is_some_and(Restored::awaits_back_end) {
         let step =
-            "The back end gave no answer about some users. Repeat this command before an export or a lapse.";
+            "The back end gave no answer about some users. Repeat the catch-up before an export or a lapse.";
         steps.push(step.to_owned());
     }
-    steps.push("If payouts had begun: `hongbao payout resume`".to_owned());
-    let others = account.still_behind.iter();
-    steps.extend(others.map(|other| format!("Catch up event {} (build {}) too.", other.event, other.build)));
     steps
 }

@@ -63,7 +63,8 @@ mod tests {
     const EXEMPT: [(&str, &str); 3] = [
         (
             "it only reads or checks",
-            "approvals, audit search, audit tail, audit verify, completions, deploy status, degrade get, doctor, \
+            "approvals, audit search, audit tail, audit verify, backup list, backup rehearse, completions, \
+             deploy status, degrade get, doctor, \
              event list, event show, event verify, key list, kv get, kv log inspect, kv member list, \
              kv snapshot status, kv watch, money snapshot verify, node list, packet trace, payout show, \
              payout status, payout verify, person list, plan check, plan diff, plan show, plan verify, queue peek, \
@@ -74,7 +75,7 @@ mod tests {
         ("it only creates new files, and refuses to overwrite any", "person token, plan build, plan init"),
         (
             "it is a server, a benchmark, a simulation or a dev cluster",
-            "bench, console, demo, dev, drill, plan capacity, serve",
+            "bench, console, demo, dev, drill, plan capacity, serve, treasury",
         ),
     ];
 

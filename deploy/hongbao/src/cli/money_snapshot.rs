@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use admin::backup::Store;
+use admin::backup::controls::Controls;
 use admin::config::Cluster;
 use admin::error::Result;
 use clap::Subcommand;
@@ -135,6 +137,15 @@ fn verify(file: &Path) -> Result<Contents> {
     snapshot::verify(&mut source).map_err(|error| failed(file, &error))
 }
 
+/// Reads the revocations and holds that the old cluster's backup store has logged, if it has a store.
+async fn logged_controls(new: &NewCluster) -> Result<Option<Controls>> {
+    let Some(old) = new.cluster.as_deref().map(Cluster::load).transpose()? else { return Ok(None) };
+    let Some(backup) = &old.backup else { return Ok(None) };
+    let store = Store::open(&old, backup)?;
+    store.refresh().await?;
+    Controls::logged(&store).map(Some)
+}
+
 async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
     let contents = verify(file)?;
     if new.dry_run {
@@ -142,6 +153,7 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
         return new.try_make(json!(contents), &state, format);
     }
     let now = SystemClock::new().now();
+    let controls = logged_controls(new).await?;
     let shape = |cluster: &mut Cluster| {
         let configured = Layout::of(cluster);
         cluster.kv.data_groups = contents.data_groups;
@@ -159,7 +171,7 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
     let fill = async |cluster: &Cluster, disks: &[NewDisk], zone: ZoneId| {
         let doing = format!("restoring zone {zone}");
         let source = MeteredFile::open(file, doing.clone())?;
-        let restored = snapshot::restore(source, cluster, (disks, zone), now).await;
+        let restored = snapshot::restore_with(source, cluster, (disks, zone), now, controls.as_ref()).await;
         restored.map_err(|error| failed(file, &error).prefixed(doing))?;
         eprintln!("restored zone {zone}");
         Ok(())

@@ -74,12 +74,17 @@ impl Backups {
                 );
             }
             (None, Some(named)) => named,
-            (None, None) if is_new && !self.no_backup => DEFAULT_URL.to_owned(),
+            // An earlier attempt may have stopped after it made the keys.
+            (None, None) if !self.no_backup && (is_new || is_half_made(dev)) => DEFAULT_URL.to_owned(),
             _ => return Ok(()),
         };
         let setup = Setup { dir: dev, backup: Backup::at(&url), bucket_keys: None, wraps: false };
         Box::pin(setup.run(SystemClock::new().now())).await.map(drop)
     }
+}
+
+fn is_half_made(dev: &DevDir) -> bool {
+    dev.path().join(RECOVERY_KEY_FILE).exists() && dev.all_running().is_empty()
 }
 
 fn is_same(url: &str, other: &str) -> bool {

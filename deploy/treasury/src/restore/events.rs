@@ -1,7 +1,7 @@
 //! Catches the events of a restored cluster up with the backup store.
 //!
 //! ```text
-//!   for each event, the active one first:  keys and files --> catch up --> revoked keys
+//!   for each event, the active one first:  keys and files --> catch up
 //! ```
 //! Invariant: an event that cannot catch up stays held, and does not keep the others from it.
 
@@ -10,27 +10,24 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use access::records;
-use admin::api::{KeysReport, KeysRequest, ResourcesReport};
+use admin::api::ResourcesReport;
 use admin::backup::controls::Controls;
 use admin::backup::{Store, StoredBuild};
 use admin::clients;
+use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Reason, Result};
-use admin::event::amend::note_event;
 use admin::event::copies;
 use admin::event::distribute::{BuildDir, was_activated};
 use admin::event::resources::ResourceDir;
-use admin::http::json_body;
 use admin::money::catch_up::{Account, CatchUpOptions, catch_up};
 use admin::money::release::Treasury;
 use admin::money::users::UserIds;
 use admin::money::{deletion, gate};
-use http::Method;
 use kvsvr::api::Kv;
 use serde::Serialize;
-use ticket::control::{EventRecord, EventState, key_list_key};
+use ticket::control::{EventRecord, EventState};
 use ticket::id::BuildId;
-use ticket::keys::KeyList;
 use world::poll::Poll;
 
 const REASON: &str = "restored with the recovery key";
@@ -104,7 +101,7 @@ pub(super) async fn restore_all(
     builds.sort_by_key(|stored| Some(stored.build) != active);
     let mut events = Vec::new();
     for stored in builds {
-        events.push(Box::pin(restore_one(connected, store, &kv, controls, options, stored)).await?);
+        events.push(Box::pin(restore_one(connected, store, &kv, options, stored)).await?);
     }
     warnings.extend(patiently(async || push_pages(connected, store).await).await?);
     Ok(events)
@@ -114,7 +111,6 @@ async fn restore_one(
     connected: &Connected,
     store: &Store,
     kv: &dyn Kv,
-    controls: &Controls,
     options: EventOptions,
     stored: StoredBuild,
 ) -> Result<RestoredEvent> {
@@ -134,19 +130,22 @@ async fn restore_one(
         failure: None,
         user_ids: UserIds::default(),
     };
+    let is_deleted = deletion::check_kept(kv, id).await.is_err_and(|error| !error.is_transient());
     let Some(build) = directory_of(store, id, saved.as_ref()).await? else {
         let message =
             "the backup store lacks its build: run `hongbao money catch-up --build DIR` with its directory";
-        restored.failure = Some(OpError::new(ErrorKind::NotFound, message));
+        let is_over =
+            is_deleted || saved.is_some_and(|event| event.state == EventState::Ended || event.is_migrated());
+        restored.failure = (!is_over).then(|| OpError::new(ErrorKind::NotFound, message));
         return Ok(restored);
     };
     restored.timezone.clone_from(&build.manifest.timezone);
     restored.dir = Some(build.path.clone());
-    if deletion::check_kept(kv, id).await.is_err_and(|error| !error.is_transient()) {
+    if is_deleted {
         return Ok(restored);
     }
     if saved.is_some() {
-        install_keys(connected, &build)?;
+        connected.cluster.nodes.iter().try_for_each(|node| install_keys(&build, node))?;
     }
     let treasury = Treasury::connect(connected, &build).await?;
     let wanted = CatchUpOptions {
@@ -154,7 +153,7 @@ async fn restore_one(
         reason: REASON.to_owned(),
         ..CatchUpOptions::default()
     };
-    let caught_up = patiently(async || catch_up_with(connected, &treasury, controls, &wanted).await).await;
+    let caught_up = patiently(async || push_and_catch_up(connected, &treasury, &wanted).await).await;
     let event = state_now().await?;
     restored.state = event.as_ref().map(|event| event.state);
     let in_force = directory_of(store, id, event.as_ref()).await?.unwrap_or(build);
@@ -191,75 +190,38 @@ pub async fn directory_of(
     original.map(BuildDir::newest_logged).transpose()
 }
 
-fn install_keys(connected: &Connected, build: &BuildDir) -> Result<()> {
+/// Writes a node's keys of all editions of a build into its data directory.
+pub(super) fn install_keys(build: &BuildDir, node: &Node) -> Result<()> {
     let mut editions = build.editions()?;
     editions.sort_by_key(|edition| edition.manifest.amendments.len());
     for edition in &editions {
-        for node in &connected.cluster.nodes {
-            edition.install_secrets(node.id, &node.roles, &node.data_dir, None)?;
-        }
+        edition.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())?;
     }
     Ok(())
 }
 
-/// Catches one build up, with the keys that `controls` have revoked. The treasury must have the directory of the
-/// snapshot's edition. It is safe to repeat.
-pub async fn catch_up_with(
+/// Gives the nodes a build's files, and catches it up. The treasury must have the directory of the snapshot's edition.
+/// It is safe to repeat.
+pub async fn push_and_catch_up(
     connected: &Connected,
     treasury: &Treasury,
-    controls: &Controls,
     options: &CatchUpOptions,
 ) -> Result<Account> {
     let build = treasury.build();
-    let id = build.manifest.build;
-    if records::event_of(&*treasury.money().sources().kv, id).await?.is_none() {
-        return catch_up(connected, treasury, options).await;
+    if records::event_of(&*treasury.money().sources().kv, build.manifest.build).await?.is_some() {
+        let judged = copies::judge(&build.push(connected).await?, &build.roster);
+        // The nodes have only just started.
+        judged.map_err(|error| error.with_kind(ErrorKind::Unavailable))?;
     }
-    copies::judge(&build.push(connected).await?, &build.roster)?;
-    if let Some(lost) = controls.event_of(id)? {
-        build.begin_step(connected).await?;
-        note_event(build, &lost).await?;
-    }
-    let Some(keys) = controls.get::<KeyList>(&key_list_key(id))? else {
-        return catch_up(connected, treasury, options).await;
-    };
-    // What was released under a key that was revoked later has to be booked first.
-    let saved: KeysReport = connected.get(&format!("/v1/builds/{id}/keys")).await?;
-    let activated = KeyList {
-        blacklist: saved.revoked.difference(&keys.blacklist).copied().collect(),
-        nodes: saved.nodes.difference(&keys.nodes).copied().collect(),
-        ..KeyList::none()
-    };
-    change_keys(connected, id, "activate", activated).await?;
-    let account = catch_up(connected, treasury, options).await;
-    if !account
-        .as_ref()
-        .is_err_and(|error| error.is_transient() && error.reason() != Some(&Reason::BackEndSilent))
-    {
-        let revoked = KeyList {
-            blacklist: keys.blacklist.difference(&saved.revoked).copied().collect(),
-            nodes: keys.nodes.difference(&saved.nodes).copied().collect(),
-            ..KeyList::none()
-        };
-        change_keys(connected, id, "revoke", revoked).await?;
-    }
-    account
-}
-
-/// Revokes or activates the data keys and the nodes on a list's blacklist.
-async fn change_keys(connected: &Connected, build: BuildId, verb: &str, list: KeyList) -> Result<()> {
-    let KeyList { blacklist: keys, nodes, .. } = list;
-    if keys.is_empty() && nodes.is_empty() {
-        return Ok(());
-    }
-    let request = KeysRequest { keys, nodes, revision: None, reason: REASON.to_owned(), dry_run: false };
-    let path = format!("/v1/builds/{build}/keys/{verb}");
-    connected.call_any::<KeysReport>(|_| false, Method::POST, &path, json_body(&request)?).await.map(drop)
+    catch_up(connected, treasury, options).await
 }
 
 async fn reconcile(connected: &Connected, build: &BuildDir) -> Result<()> {
     let report = Treasury::connect(connected, build).await?.money().reconcile(connected).await?;
-    Ok(gate::check(&report, &[])?)
+    gate::check(&report, &[]).map_err(|objection| match OpError::from(objection) {
+        error if error.reason() == Some(&Reason::OpensQueued) => error,
+        error => error.with_kind(ErrorKind::Unverified),
+    })
 }
 
 /// Sends the nodes every version of the sponsors' pages. Returns a warning for each that the store lacks.

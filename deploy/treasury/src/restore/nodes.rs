@@ -21,6 +21,7 @@ use world::disk::{Disk, RealDisk};
 use world::net::{MemoryNet, Net, TcpNet};
 
 use super::Purpose;
+use super::events::{directory_of, install_keys};
 use crate::snapshots::SnapshotFile;
 
 /// Memory for the caches of all nodes together.
@@ -45,8 +46,10 @@ pub(super) async fn fill_disks(cluster: &Cluster, file: &SnapshotFile, controls:
     Ok(())
 }
 
-/// Deletes the builds' keys of the nodes that wrap theirs. The treasury sends them again when those nodes run.
-pub(super) fn remove_plain_keys(cluster: &Cluster) -> Result<()> {
+/// Replaces the builds' plain keys by wrapped ones, at the nodes that wrap theirs. Returns a warning for each node
+/// whose command fails here, and which therefore has none.
+pub(super) async fn wrap_keys(cluster: &Cluster, store: &Store) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
     for node in cluster.nodes.iter().filter(|node| node.wrap_command.is_some()) {
         let secrets = node.data_dir.join("secrets");
         let doing = format!("deleting the plain keys in {}", node.data_dir.display());
@@ -57,9 +60,15 @@ pub(super) fn remove_plain_keys(cluster: &Cluster) -> Result<()> {
                 RealDisk.remove(&own).context(ErrorKind::Other, &doing)?;
             }
             RealDisk.remove_dir_all(&secrets.join(build.to_string())).context(ErrorKind::Other, &doing)?;
+            let Some(dir) = directory_of(store, build, None).await? else { continue };
+            if let Err(error) = install_keys(&dir, node) {
+                warnings.push(format!(
+                    "{error}: run `hongbao deploy keys --build DIR` before you pack the nodes"
+                ));
+            }
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// Returns the settings by which the nodes run here: with one treasurer, and without certificates.
@@ -107,9 +116,20 @@ impl LocalNodes {
             let start = Running::start(cluster.clone(), node.id, environment);
             async move { start.await.map_err(|error| error.of(node.id)) }
         });
-        let running = join_all(starts).await.into_iter().collect::<Result<_>>()?;
+        let mut running = Vec::new();
+        let mut failure = None;
+        for started in join_all(starts).await {
+            match started {
+                Ok(node) => running.push(node),
+                Err(error) => failure = Some(error),
+            }
+        }
         let connected = Connected::without_token(cluster, net).with_store(Arc::clone(store));
-        Ok(LocalNodes { running, connected })
+        let nodes = LocalNodes { running, connected };
+        match failure {
+            None => Ok(nodes),
+            Some(failure) => nodes.stop().await.and(Err(failure)),
+        }
     }
 
     pub fn connected(&self) -> &Connected {

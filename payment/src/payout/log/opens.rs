@@ -7,7 +7,8 @@
 //! Each name and row follows its length, of 4 bytes. The names are those of the journal chunks that went to the
 //! backup store together with the file.
 //!
-//! Invariant: only a row that plan and journal confirm is logged, because a catch-up gives it a new proof.
+//! Invariant: a row is logged only if the plan confirms it, and a journal or a killed process explains it. A catch-up
+//! gives it a new proof.
 
 use std::collections::BTreeSet;
 

@@ -115,8 +115,10 @@ impl Follower {
             self.killed.note_waiting(row.packet, self.sources.clock.uptime());
             let is_revoked = keys.nodes.contains(&row.node) || keys.check(row.key).is_err();
             let is_delayed = self.delay.defer(row, self.sources.clock.now());
-            if !is_revoked && !is_delayed && self.killed.explains(owner, row) {
-                explained.push(row.clone());
+            if !is_revoked && self.killed.explains(owner, row) {
+                let waits = is_delayed || self.only_confirms;
+                let list = if waits { &mut self.unreleased } else { &mut explained };
+                list.push(row.clone());
             }
         }
         self.keep_approved(&mut explained);

@@ -4,8 +4,10 @@
 
 use super::CatchUpOptions;
 use crate::advice::Command;
+use crate::backup::controls::Controls;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Reason, Result};
+use crate::event::amend::note_event;
 use crate::event::distribute::BuildDir;
 use crate::text::quoted;
 
@@ -38,7 +40,10 @@ pub(super) async fn secure(
     store.take_over().await?;
     build.begin_step(connected).await?;
     for other in others {
-        other.refresh(connected).await;
+        other.begin_step(connected).await?;
+    }
+    if let Some(lost) = Controls::logged(&store)?.event_of(build.manifest.build)? {
+        note_event(build, &lost).await?;
     }
     // The amendments that were made on other machines.
     for manifest in store.editions(build.manifest.build)? {

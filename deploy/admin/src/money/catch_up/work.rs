@@ -14,7 +14,7 @@ use payment::restored::Restored;
 pub(super) enum Work {
     /// The build has not caught up yet, or the back end has not answered about every user.
     AskBackEnd,
-    /// The payout log has releases, orders, results or lapses that the books lack.
+    /// The payout log has opens, releases, orders, results or lapses that the books lack.
     ReplayLog,
     BookStatement,
     /// An earlier run could not tell which plan was in force, and this one can.
@@ -44,7 +44,7 @@ impl Situation<'_> {
         let Situation { restored, log, .. } = self;
         let conditions = [
             (Work::AskBackEnd, restored.awaits_back_end()),
-            (Work::ReplayLog, log.missing.count > 0 || log.has_newer_orders),
+            (Work::ReplayLog, log.missing.count > 0 || log.lost_opens > 0 || log.has_newer_orders),
             (Work::BookStatement, self.stated.is_some()),
             (Work::ConfirmPlan, restored.is_plan_in_doubt && !self.doubts_plan),
             (Work::WaiveBankFiles, restored.may_lack_bank_files && self.accept_loss),

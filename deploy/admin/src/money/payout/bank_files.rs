@@ -226,7 +226,11 @@ impl PayoutSession<'_> {
         let bytes = disk.read(kept).context(ErrorKind::Other, format_args!("reading {}", kept.display()))?;
         disk.publish(out, &bytes).context(ErrorKind::Other, format_args!("writing {}", out.display()))?;
         let digest = seal::sign(disk, out, key)?;
-        self.build.records.remove_note(&undelivered_mark(digest)).await?;
+        if let Err(error) = self.build.records.remove_note(&undelivered_mark(digest)).await {
+            // While the mark stays, the file is given out again without an approval.
+            disk.remove(out).context(ErrorKind::Other, format_args!("{error}; delete {}", out.display()))?;
+            return Err(error.into());
+        }
         Ok(digest)
     }
 

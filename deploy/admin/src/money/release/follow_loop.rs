@@ -218,14 +218,10 @@ impl<'a> FollowLoop<'a> {
         let Some(found) = self.build.find_in_force(event) else { return Ok(Some(Ending::Amended)) };
         let dir = found.path.display();
         self.follower.adopt(&found.path).context(ErrorKind::Unverified, format_args!("reading {dir}"))?;
-        if let Some(signed) = TermsFile::of(self.build).in_force(None)? {
-            TermsFile::of(&found).pin(signed).await?;
+        // One of two copies is a backup, so the log then stays where it is.
+        if self.build.locate(event).is_ok() {
+            self.move_records(&found).await?;
         }
-        self.follower
-            .move_log(found.payout_log())
-            .await
-            .context(ErrorKind::Other, "copying the payout log")?;
-        self.opens.move_to(found.payout_log());
         tracing::warn!("event {} was amended; following goes on with {dir}", found.title());
         if self.is_renewed {
             return Ok(None);
@@ -243,6 +239,18 @@ impl<'a> FollowLoop<'a> {
             tracing::warn!("the approved time ends at {until}, before the last slot does; {fix}");
         }
         Ok(None)
+    }
+
+    async fn move_records(&mut self, found: &BuildDir) -> Result<()> {
+        if let Some(signed) = TermsFile::of(self.build).in_force(None)? {
+            TermsFile::of(found).pin(signed).await?;
+        }
+        self.follower
+            .move_log(found.payout_log())
+            .await
+            .context(ErrorKind::Other, "copying the payout log")?;
+        self.opens.move_to(found.payout_log());
+        Ok(())
     }
 
     async fn after_failure(&mut self, error: FollowError) -> Result<Option<Ending>> {

@@ -59,6 +59,11 @@ async fn record(mut follower: Follower, collector: &Collector<'_>, mut opens: Op
         let chunks = collector.take();
         opens.add_chunks(chunks.iter().copied());
         follower.add_chunks(chunks);
+        if follower.suspects_a_kill()
+            && let Ok(running) = collector.fetch_ended().await
+        {
+            follower.set_running(running);
+        }
         let round = follower.round().await;
         opens.add_rows(follower.take_unreleased());
         let is_flushed = match opens.flush().await {

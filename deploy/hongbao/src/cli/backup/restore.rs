@@ -6,6 +6,8 @@ use std::path::PathBuf;
 
 use admin::config::Cluster;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::money::catch_up::Account;
+use admin::money::payout::unpaid;
 use admin::text::event_title;
 use clap::Args;
 use serde_json::json;
@@ -72,7 +74,8 @@ pub(super) async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     let source = args.bucket.source(&args.from, &args.recovery_key)?;
     let url = source.backup.url.clone();
     tell("reading and verifying the backup store");
-    let restore = Box::pin(Restore::prepare(source, &args.dir, args.snapshot)).await?;
+    let dir = if args.dry_run { scratch_dir() } else { args.dir.clone() };
+    let restore = interruptible(Box::pin(Restore::prepare(source, &dir, args.snapshot))).await?;
     let cluster = restore.cluster()?;
     let snapshot = restore.snapshot();
     let plan = format!(
@@ -145,7 +148,9 @@ fn describe(event: &RestoredEvent) -> String {
     }
     match &event.failure {
         Some(failure) => lines.push(format!("Event {title} has a problem: {}", printable(&failure.message))),
-        None if event.account.is_none() => lines.push(format!("Event {title} was deleted.")),
+        None if event.account.is_none() => {
+            lines.push(format!("Event {title} is over, and nothing of it was booked again."))
+        }
         None if event.is_reconciled => lines.push("Its books reconcile with 0 mismatches.".to_owned()),
         None => {}
     }
@@ -163,26 +168,30 @@ fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
     }];
     for event in &restored.events {
         let Some(build) = event.dir.as_deref().map(quoted) else { continue };
-        let options = format!("--dir {dir} --build {build}");
         let account = event.account.as_ref();
         if event.failure.is_some() {
-            steps.push(format!("Catch event {} up: `hongbao money catch-up {options}`", event.event));
+            steps.push(format!(
+                "Catch event {} up: `hongbao money catch-up --dir {dir} --build {build}`",
+                event.event
+            ));
         }
         steps.extend(
             account
                 .and_then(|it| it.plan_doubt.as_ref())
                 .map(|doubt| format!("Later slots do not run: {doubt}")),
         );
-        if account.is_some_and(|it| it.restored.is_some() && it.has_payouts) {
-            steps.push(format!("Let its payouts go on: `hongbao payout resume {options}`"));
+        steps.extend(account.into_iter().flat_map(catch_up::open_questions));
+        let may_pay = |it: &Account| event.state != Some(EventState::Ended) || !unpaid(&it.sums).is_zero();
+        if account.is_some_and(|it| it.restored.is_some() && it.has_payouts && may_pay(it)) {
+            steps.push(format!("Let its payouts go on: `hongbao payout resume --dir {dir} --build {build}`"));
         }
         match event.state {
             Some(EventState::Paused) => {
-                steps.push(format!("Let its later slots run: `hongbao resume {options}`"))
+                steps.push(format!("Let its later slots run: `hongbao resume --dir {dir} --build {build}`"))
             }
             Some(EventState::Closed) => {
                 steps.push(format!(
-                    "Finish it, which repeats no payment: `hongbao event finish {options} --out closing`"
+                    "Finish it, which repeats no payment: `hongbao event finish --dir {dir} --build {build} --out closing`"
                 ));
             }
             _ => {}

@@ -101,7 +101,9 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
             }
         };
         let report = holds.take(step, &ids, &reason, &tell).await?;
-        eprintln!("hongbao: recorded in {}; catching up after a restore needs it", build.path.display());
+        if !build.records.is_in_store() {
+            eprintln!("hongbao: recorded in {}; catching up after a restore needs it", build.path.display());
+        }
         report
     };
     let pending = holds.pending(&ids).await;

@@ -8,6 +8,7 @@ use std::io;
 use access::records::put;
 use admin::backup::controls::{ADDED, Controls, REPLACED};
 use admin::config::Cluster;
+use admin::security::journal::{HEAD_KEY, JournalHead};
 use admin::security::people::APPROVAL_PREFIX;
 use bytes::Bytes;
 use kvsvr::api::ControlOp;
@@ -27,6 +28,13 @@ pub(super) fn around(
     now: UnixMs,
     fence: impl FnOnce(&mut Txn<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
+    // A snapshot that was saved by hand may be the later of the two.
+    let journal = unserved::get(txn, HEAD_KEY.as_bytes()).map_err(io::Error::other)?;
+    let journal = journal.map(|pair| decode::<JournalHead>(HEAD_KEY, &pair.value)).transpose();
+    let commands = journal.map_err(io::Error::other)?.map_or(0, |head| head.next);
+    if controls.records.is_empty() || controls.journal_entries < commands {
+        return fence(txn);
+    }
     let at = At { index: 0, term: 1, leader: cluster.nodes[0].id, now };
     let write = |txn: &mut Txn<'_>, writes: Vec<ControlOp>| {
         writes

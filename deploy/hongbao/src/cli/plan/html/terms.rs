@@ -3,10 +3,8 @@
 //! Invariant: the page has no scripts, loads nothing, and names no sponsor's budget or account.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::event::distribute::BuildDir;
 use admin::text::local_time;
 use clap::Args;
 use plan::Overview;
@@ -65,7 +63,7 @@ pub fn run(args: &TermsArgs, format: Format) -> Result<()> {
     let dir = newest.as_ref().unwrap_or(&args.dir);
     let overview = plan::overview(&RealDisk, dir).map_err(verified)?;
     warn_if_incomplete(&overview.campaign().terms);
-    let deadline = BuildDir::load(Arc::new(RealDisk), dir)?.payout_deadline()?;
+    let deadline = shell::options::load_offline(dir)?.payout_deadline()?;
     if deadline.is_none() {
         eprintln!(
             "hongbao: the terms name no payout deadline yet: repeat this command once payouts have begun"
