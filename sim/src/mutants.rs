@@ -207,6 +207,22 @@ fn preset_of_cash(mutant: Mutant) -> Preset {
         M::TransferForgotten => &[Advised, WinHalf],
         M::FailedExportCounts => &[Advised, ByFile, WinHalf, FillDisk],
         M::HoldEndsWithEvent => &[HoldLasting, NextEvent, Win, Release],
+        later => return preset_of_backups(later),
+    })
+}
+
+/// Returns the preset of a mistake of the backup store, or of a restore.
+fn preset_of_backups(mutant: Mutant) -> Preset {
+    use Mutant as M;
+    use Step::*;
+    Preset::week(match mutant {
+        M::StoreDownIgnored => &[Stored, Snapshot, WinHalf, Release, BreakStore],
+        M::LogEntryOverwritten => &[Stored, WinHalf, Snapshot, Restore],
+        M::OpensNotReplayed => &[Stored, Snapshot, Win, RestoreOldest],
+        // A store's controls close the event too, which hides the mutant.
+        M::RefundedEventReopens => &[Win, Release, Snapshot, Finish, Restore, CatchUp],
+        M::ReleaseWithoutSnapshot => &[Stored, WinHalf, LoseLaunch],
+        M::HoldsNotLogged => &[Stored, Snapshot, HoldKeyless, RestoreOldest, Win, Release],
         other => unreachable!("mutant {other} has no preset"),
     })
 }

@@ -12,6 +12,7 @@
 mod operator;
 mod outside;
 pub mod steps;
+mod store;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use world::NodeId;
 use self::operator::Operator;
 use self::outside::Outside;
 use self::steps::Step;
+use self::store::{SimStore, TREASURY_HOSTS};
 use crate::env::storage::{SimStorage, SyncTimes};
 use crate::host::node::Site;
 use crate::host::{BANK, OPERATOR};
@@ -47,6 +49,7 @@ const SPARE_NODE: &str = "a2";
 enum Power {
     On(NodeId),
     Off(NodeId),
+    Treasury { host: &'static str, is_on: bool },
 }
 
 /// The operator's notes.
@@ -62,6 +65,8 @@ struct Shared {
     sites: BTreeMap<NodeId, Arc<Site>>,
     state: Arc<RunState>,
     outside: Arc<Mutex<Outside>>,
+    /// `None` unless the week has the step `stored`.
+    store: Option<Arc<SimStore>>,
     diary: Mutex<Diary>,
     power: mpsc::UnboundedSender<Power>,
 }
@@ -91,7 +96,9 @@ impl Week {
     pub fn set(seed: u64, steps: Vec<Step>) -> Week {
         let knobs = knobs(seed);
         let session_key = SigningKey::from_bytes(stream(seed, Purpose::Secrets, 0).random());
-        let cluster = stage::cluster(&knobs, &knobs.topology.nodes(), &session_key);
+        let mut cluster = stage::cluster(&knobs, &knobs.topology.nodes(), &session_key);
+        let has_store = steps.contains(&Step::Stored);
+        cluster.backup = has_store.then(store::settings);
         // Days pass, so payers keep their real pauses.
         let tuning = Tuning { payer: Default::default(), ..stage::tuning(&knobs) };
         let state: Arc<RunState> = Arc::default();
@@ -105,11 +112,20 @@ impl Week {
             // The operator starts it.
             sim.crash(id.to_string());
         }
+        let store = has_store.then(|| Arc::new(SimStore::new(&cluster, stream(seed, Purpose::Week, 3))));
+        if let Some(store) = &store {
+            for host in TREASURY_HOSTS {
+                let store = Arc::clone(store);
+                sim.host(host, move || Arc::clone(&store).run_treasury().boxed_local());
+                sim.crash(host);
+            }
+        }
         let (switch, power) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             sites,
             state,
             outside: Arc::default(),
+            store,
             diary: Mutex::default(),
             power: switch,
         });
@@ -124,6 +140,8 @@ impl Week {
         while let Ok(power) = self.power.try_recv() {
             match power {
                 Power::On(id) => self.sim.bounce(id.to_string()),
+                Power::Treasury { host, is_on: true } => self.sim.bounce(host),
+                Power::Treasury { host, is_on: false } => self.sim.crash(host),
                 Power::Off(id) => {
                     self.shared.sites[&id].cut_power(&mut |_| 0);
                     self.sim.crash(id.to_string());

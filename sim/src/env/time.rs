@@ -7,7 +7,7 @@
 //!
 //! Not here: the replacements themselves, which only a binary may define (hooks.rs).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ const OUTSIDE: u64 = u64::MAX;
 thread_local! {
     static ELAPSED_NS: Cell<u64> = const { Cell::new(OUTSIDE) };
     static SKIPPED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// For each skip, the elapsed milliseconds and the date after it.
+    static SKIPS: RefCell<Vec<(u64, u64)>> = const { RefCell::new(Vec::new()) };
     static CHANCE: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -50,6 +52,18 @@ pub fn advance(elapsed: Duration) {
 /// Lets time pass at no cost, as if all hosts were suspended: their dates and uptimes jump, but no timer fires.
 pub(crate) fn skip(time: Duration) {
     SKIPPED.set(SKIPPED.get() + time);
+    let date_ms = EPOCH_MS + elapsed_ms() + u64::try_from(skipped().as_millis()).expect("a week is short");
+    SKIPS.with_borrow_mut(|skips| skips.push((elapsed_ms(), date_ms)));
+}
+
+/// Returns the elapsed milliseconds at a date that has passed. A date that was skipped counts as the skip's moment.
+pub(crate) fn elapsed_ms_at(date_ms: u64) -> u64 {
+    SKIPS.with_borrow(|skips| {
+        let (earlier, later) = skips.split_at(skips.partition_point(|(_, after_ms)| *after_ms <= date_ms));
+        let (skip_ms, after_ms) = earlier.last().copied().unwrap_or((0, EPOCH_MS));
+        let next_skip_ms = later.first().map_or(u64::MAX, |(skip_ms, _)| *skip_ms);
+        (skip_ms + date_ms.saturating_sub(after_ms)).min(next_skip_ms)
+    })
 }
 
 pub(crate) fn skipped() -> Duration {

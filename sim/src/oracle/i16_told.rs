@@ -2,7 +2,8 @@
 //! command shows the difference.
 //!
 //! Limits: a packet may vanish unlisted if it was opened after a snapshot, finance's machine never saw it, and
-//! its app did not open it again. Nothing that survived knows of it.
+//! its app did not open it again. Nothing that survived knows of it. With a backup store, that holds only for a packet
+//! that the treasury had less than ten calm seconds to log, or that a killed node may not have journalled.
 
 use std::collections::BTreeSet;
 

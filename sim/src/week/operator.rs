@@ -13,9 +13,13 @@ mod launches;
 mod machines;
 mod outbox;
 mod payouts;
+mod process;
 mod restores;
 mod rush;
+mod stored_restores;
 mod straggler;
+mod treasuries;
+mod upsets;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,6 +103,10 @@ struct Event {
     backend: Option<Backend>,
     /// The archive that lies in the closing folder.
     archive: Option<Arc<Archive>>,
+    /// True if the treasury follows it.
+    is_followed: bool,
+    /// The last time at which it was refunded.
+    finished_ms: Option<u64>,
 }
 
 pub(super) struct Operator {
@@ -123,6 +131,9 @@ pub(super) struct Operator {
     wallet: Settings,
     lasting_holds: BTreeSet<Login>,
     is_disk_full: AtomicBool,
+    /// The hosts of the running treasuries, the older first.
+    treasuries: Vec<&'static str>,
+    upsets: Mutex<upsets::Upsets>,
 }
 
 /// Returns true for a step that the operator tries without knowing whether its time has come.
@@ -146,6 +157,10 @@ fn token_file(person: &str) -> PathBuf {
 
 fn not_yet<T>(what: impl Into<String>) -> Result<T> {
     Err(OpError::new(ErrorKind::Unavailable, what))
+}
+
+fn broken<T>(what: impl Into<String>) -> Result<T> {
+    Err(OpError::new(ErrorKind::InvariantBroken, what))
 }
 
 async fn skip_to(date: UnixMs) {
@@ -183,6 +198,8 @@ impl Operator {
             is_crash_due: false,
             lasting_holds: BTreeSet::new(),
             is_disk_full: AtomicBool::new(false),
+            treasuries: Vec::new(),
+            upsets: Mutex::default(),
         }
     }
 
@@ -193,6 +210,7 @@ impl Operator {
 
     async fn take_all(&mut self, steps: &[Step]) -> Result<()> {
         self.set_up(steps).await?;
+        self.found_store().await?;
         self.take(Step::NextEvent).await?;
         for step in steps {
             if !is_taken_at_once(*step) {
@@ -237,6 +255,7 @@ impl Operator {
             .flatten();
             let done = tokio::time::timeout(STEP_WITHIN, self.begin(step, number)).await;
             self.record(step, done.unwrap_or_else(|_| not_yet("it hangs")))?;
+            self.update_treasuries();
             if let Some(crash) = crash {
                 crash.await.context(ErrorKind::Other, "crashing a node")?;
             }
@@ -246,7 +265,8 @@ impl Operator {
 
     /// Writes a step's outcome into the diary. Fails if the step had to succeed.
     fn record(&self, step: Step, done: Done) -> Result<()> {
-        let is_premature = self.is_behind && !matches!(step, Step::Restore | Step::CatchUp);
+        let is_premature =
+            self.is_behind && !matches!(step, Step::Restore | Step::CatchUp | Step::LoseLaunch);
         let words = match done {
             Ok(None) => "nothing to do".to_owned(),
             Ok(Some(words)) => {
@@ -272,7 +292,7 @@ impl Operator {
 
     fn begin(&mut self, step: Step, number: usize) -> LocalBoxFuture<'_, Done> {
         match step {
-            Step::ByFile | Step::Limits | Step::ByHand | Step::Advised => {
+            Step::ByFile | Step::Limits | Step::ByHand | Step::Advised | Step::Stored => {
                 async { Ok(Some("in force all week".to_owned())) }.boxed_local()
             }
             Step::Interrupt | Step::Crash | Step::FillDisk => {
@@ -287,7 +307,7 @@ impl Operator {
             Step::Advice => self.follow_due_advice().boxed_local(),
             Step::SwitchBackEnd => self.switch_back_end().boxed_local(),
             Step::Overdue => self.pass_next_deadline().boxed_local(),
-            Step::NextEvent => self.next_event().boxed_local(),
+            Step::NextEvent => self.next_event(launches::Launch::Plain).boxed_local(),
             Step::Relaunch => self.relaunch(number).boxed_local(),
             Step::Abandon => async move { self.abandon() }.boxed_local(),
             Step::Amend | Step::MoveRows => self.amend(number, step == Step::MoveRows).boxed_local(),
@@ -330,6 +350,8 @@ impl Operator {
             Step::Finish => self.finish().boxed_local(),
             Step::Straggle => self.straggle(number).boxed_local(),
             Step::Delete => self.delete().boxed_local(),
+            Step::LoseLaunch => self.lose_launch().boxed_local(),
+            with_store => self.begin_with_store(with_store, number),
         }
     }
 
@@ -401,15 +423,15 @@ impl Operator {
         let connected = self.connect_as(TREASURER)?;
         let until_ms = time::elapsed_ms() + PATIENCE_MS;
         loop {
-            let failure =
-                match tokio::time::timeout(self.attempt_life(), attempt(&connected).boxed_local()).await {
-                    Ok(Ok(done)) => return Ok(done),
-                    Ok(Err(failure)) => failure,
-                    Err(_) => {
-                        self.shared.state.happened("commands-killed");
-                        continue;
-                    }
-                };
+            let process = self.run_process(&connected, &attempt).boxed_local();
+            let failure = match tokio::time::timeout(self.attempt_life(), process).await {
+                Ok(Ok(done)) => return Ok(done),
+                Ok(Err(failure)) => failure,
+                Err(_) => {
+                    self.shared.state.happened("commands-killed");
+                    continue;
+                }
+            };
             tracing::info!(target: "sim::operator", exit = ?failure.kind, %failure, "the attempt failed");
             if time::elapsed_ms() > until_ms || !self.prepare_repeat(&failure).boxed_local().await {
                 return Err(failure);

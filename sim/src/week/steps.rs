@@ -9,10 +9,14 @@ use std::ops::RangeInclusive;
 use clap::ValueEnum;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
+use world::rng::Stream;
 
 use crate::knobs::{Purpose, stream};
 
 const EPISODES_PER_WEEK: RangeInclusive<u32> = 5..=9;
+const STORED_PERCENT: u32 = 40;
+/// In a week with a store, one episode in this many is about the store.
+const STORED_EPISODE_ONE_IN: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Step {
@@ -24,6 +28,26 @@ pub enum Step {
     ByHand,
     /// The operator ends events only by following advice, and I18 judges the cash. Restores do not belong here.
     Advised,
+    /// All week, the cluster has a backup store and a treasury. `snapshot` and `restore` then use the store.
+    Stored,
+    /// As `next-event`, but the treasury follows the new event.
+    LaunchFollowed,
+    /// Users win in a followed event, and the treasury must pay them without the operator.
+    Unattended,
+    /// A second treasury starts.
+    Standby,
+    /// The older treasury is lost with its disk. The standby or a new machine goes on.
+    KillTreasury,
+    /// The store is down while users win, some are held, and a treasurer tries to release.
+    BreakStore,
+    /// From now on, some writes to the store get no answer.
+    FlakyStore,
+    /// `payout hold` for half of the users, on a machine without the store's key.
+    HoldKeyless,
+    /// All disks are lost after ten calm seconds; `backup restore` of the oldest snapshot that has every event.
+    RestoreOldest,
+    /// An event is launched and lost before any snapshot has it. Launching its build again must be refused.
+    LoseLaunch,
     /// For each event, the operator runs the advised commands until one has to wait.
     Advice,
     /// Sixteen days pass.
@@ -254,6 +278,46 @@ const ADVISED_BACK_ENDS: [Option<Step>; 5] =
 
 const ADVISED_OPENINGS: &[(u32, &[Step])] = &[(1, &[Step::WinHalf]), (2, &[Step::WinHalf, Step::Release])];
 
+/// The episodes that need a store.
+const STORED_EPISODES: &[(u32, &[Step])] = {
+    use Step::*;
+    &[
+        (2, &[LaunchFollowed, Unattended]),
+        (2, &[LaunchFollowed, Unattended, KillTreasury]),
+        (2, &[LaunchFollowed, Standby, Unattended, KillTreasury]),
+        (1, &[LaunchFollowed, Unattended, Amend, Unattended]),
+        (1, &[LaunchFollowed, Unattended, BreakStore, Unattended]),
+        (2, &[LaunchFollowed, Unattended, Restore, Unattended]),
+        (1, &[Standby]),
+        (1, &[KillTreasury]),
+        (2, &[BreakStore, Release]),
+        (1, &[BreakStore, RestoreOldest, Release]),
+        (2, &[FlakyStore]),
+        (2, &[HoldKeyless, RestoreOldest, Win, Release]),
+        (2, &[WinHalf, RestoreOldest]),
+        (1, &[Amend, Win, Release, RestoreOldest]),
+        (1, &[Snapshot, Finish, RestoreOldest]),
+        (2, &[LoseLaunch, NextEvent, Snapshot]),
+    ]
+};
+
+const ADVISED_STORED_EPISODES: &[(u32, &[Step])] = {
+    use Step::*;
+    &[
+        (2, &[LaunchFollowed, Unattended]),
+        (1, &[Standby]),
+        (1, &[KillTreasury]),
+        (1, &[BreakStore]),
+        (1, &[FlakyStore]),
+        (1, &[HoldKeyless, WinHalf]),
+    ]
+};
+
+fn choose(episodes: &[(u32, &'static [Step])], chance: &mut Stream) -> &'static [Step] {
+    let (_, drawn) = episodes.choose_weighted(chance, |(weight, _)| *weight).expect("weights are positive");
+    drawn
+}
+
 /// Returns the week of a seed. The operator of an even one follows advice.
 pub fn draw(seed: u64) -> Vec<Step> {
     let chance = &mut stream(seed, Purpose::Week, 0);
@@ -262,12 +326,17 @@ pub fn draw(seed: u64) -> Vec<Step> {
         true => (&ADVISED_BACK_ENDS[..], ADVISED_OPENINGS, ADVISED_EPISODES),
         false => (&BACK_ENDS[..], OPENINGS, EPISODES),
     };
+    let store_chance = &mut stream(seed, Purpose::Week, 2);
+    let has_store = store_chance.random_ratio(STORED_PERCENT, 100);
+    let stored_episodes = if is_advised { ADVISED_STORED_EPISODES } else { STORED_EPISODES };
     let mut steps = Vec::from_iter(is_advised.then_some(Step::Advised));
+    steps.extend(has_store.then_some(Step::Stored));
     steps.extend(back_ends.choose(chance).copied().flatten());
     for episode in 0..=chance.random_range(EPISODES_PER_WEEK) {
         let choices = if episode == 0 { openings } else { episodes };
-        let (_, drawn) =
-            choices.choose_weighted(chance, |(weight, _)| *weight).expect("weights are positive");
+        let is_about_store = has_store && episode > 0 && store_chance.random_ratio(1, STORED_EPISODE_ONE_IN);
+        let drawn =
+            if is_about_store { choose(stored_episodes, store_chance) } else { choose(choices, chance) };
         steps.extend_from_slice(drawn);
     }
     steps

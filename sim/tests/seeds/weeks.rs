@@ -142,3 +142,42 @@ fn advice_never_pays_again_whom_finance_has_paid_by_hand() {
 fn a_lasting_hold_outlives_a_restore_and_its_event_until_it_is_lifted() {
     play("snapshot,hold-lasting,restore,catch-up,next-event,win,release,unhold");
 }
+
+#[test]
+fn a_standby_pays_when_the_first_treasury_dies() {
+    play("stored,launch-followed,standby,unattended,kill-treasury");
+}
+
+#[test]
+fn a_release_waits_for_the_store_while_users_win_and_are_held() {
+    let summary = play("stored,snapshot,break-store,release");
+    assert_eq!(summary["faults"]["releases-waited"], 1, "{summary}");
+}
+
+#[test]
+fn opens_and_holds_outlive_all_disks_in_the_store() {
+    play("stored,snapshot,win,hold-keyless,restore-oldest,release");
+}
+
+#[test]
+fn a_refunded_events_tickets_stay_void_after_a_restore() {
+    let summary = play("win,release,snapshot,finish,restore,catch-up");
+    assert_eq!(summary["faults"]["refunded-tickets-void"], 1, "{summary}");
+}
+
+#[test]
+fn a_build_that_a_restore_has_forgotten_is_not_launched_again() {
+    play("win-half,lose-launch");
+}
+
+#[test]
+#[ignore = "long: plays two more weeks"]
+fn a_flaky_store_restores_followed_events_and_refuses_forgotten_ones() {
+    play("stored,flaky-store,launch-followed,unattended,amend,restore,unattended");
+    play("stored,flaky-store,win-half,lose-launch");
+}
+
+#[test]
+fn a_week_with_a_store_gives_the_same_trace_twice() {
+    run(&format!("{PROGRAM} meta --steps stored,win-half,release"), 0);
+}

@@ -23,7 +23,7 @@ use ticket::rules::{UNSET, sponsor_key};
 use world::rng::Seed;
 
 use super::frontend::procedure;
-use super::launches::{backup, folder};
+use super::launches::{Launch, backup, folder};
 use super::{Done, Event, Operator, Phase, not_yet, skip_to};
 use crate::env::time;
 use crate::event::{Minted, terms, write_tree};
@@ -37,19 +37,30 @@ const CHANGES_PER_AMENDMENT: u32 = 3;
 
 impl Operator {
     pub(super) fn load(&self, path: &Path) -> Result<BuildDir> {
-        BuildDir::load(Arc::new(self.disk.mount()), path)
+        BuildDir::load(Arc::new(self.disk.mount()), path).map(|dir| self.attach(dir))
     }
 
-    pub(super) async fn next_event(&mut self) -> Done {
+    pub(super) async fn close_events(&mut self) -> Result<()> {
         for number in self.before(Phase::Closed) {
             self.change(number, Step::Close { grace_ms: None }).await?;
             self.events[number].phase = Phase::Closed;
         }
+        Ok(())
+    }
+
+    pub(super) async fn next_event(&mut self, launch: Launch) -> Done {
+        self.close_events().await?;
         let number = self.events.len();
         let knobs = self.next_knobs();
         let minted = Minted::mint(self.chance.random(), &knobs, &[])?;
         write_tree(&self.disk, &backup(number), &minted.build);
-        let (dir, _) = self.launch(number, self.backend().is_some()).await?;
+        if launch == Launch::Unseeded {
+            self.unseed(&backup(number))?;
+        }
+        let is_followed = launch == Launch::Followed;
+        // Without a store, the approval only serves a later step `follow`.
+        let follows = is_followed || (self.backend().is_some() && !self.has_store());
+        let (dir, _) = self.launch(number, follows).await?;
         self.push(&dir).await?;
 
         let build = dir.manifest.build;
@@ -64,6 +75,8 @@ impl Operator {
             answers: Vec::new(),
             backend: self.backend(),
             archive: None,
+            is_followed,
+            finished_ms: None,
         });
         let seen = SeenEvent {
             build,
@@ -141,7 +154,7 @@ impl Operator {
         }
         let path = folder(number).join(format!("amended-{}", time::elapsed_ms()));
         let seed = Seed::from_number(self.chance.random());
-        let dir = plan_amended(&self.disk, &base, &terms, progress, seed, &path)?;
+        let dir = self.attach(plan_amended(&self.disk, &base, &terms, progress, seed, &path)?);
         let treasury = self.treasury(&dir)?;
         self.command(async |connected| procedure(connected, &treasury).amend(&base, None).await).await?;
         self.push(&dir).await?;
@@ -213,6 +226,7 @@ impl Operator {
 
         let refunded = self.note_outcome(number).await?;
         self.events[number].phase = Phase::Finished;
+        self.events[number].finished_ms = Some(time::elapsed_ms());
         Ok(Some(format!("event {number}: {refunded} fen are refunded")))
     }
 

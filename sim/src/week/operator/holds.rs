@@ -1,9 +1,11 @@
 //! A risk team's steps: it holds users, frees some of them, and reviews winners while a follower's delay runs.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::error::Result;
+use admin::event::distribute::BuildDir;
 use admin::money::payout::hold::{HoldStep, Holds};
 use admin::money::release::{FollowOptions, Progress};
 use futures_util::FutureExt;
@@ -13,7 +15,8 @@ use ticket::user::Login;
 
 use super::payouts::FOLLOWED_FOR;
 use super::users::{ALL_RELEASED_PERCENT, App};
-use super::{AGAIN_AFTER, Done, Operator, Phase, REASON, skip_to};
+use super::{AGAIN_AFTER, Done, Operator, Phase, REASON, TREASURER, skip_to};
+use crate::env::disk::SimDisk;
 use crate::env::time;
 use crate::history::week::{DelayedPacket, SeenHold};
 use crate::schedule;
@@ -52,7 +55,31 @@ impl Operator {
             let holds = Holds { connected, kv, build };
             holds.take(step, users, REASON, &|_| {}).await.map(drop)
         })
-        .await
+        .await?;
+        self.upsets.lock().reviewed_ms = Some(time::elapsed_ms());
+        Ok(())
+    }
+
+    /// Holds users from a machine that has the build directory, and no key of the backup store.
+    pub(super) async fn hold_keyless(&mut self, number: usize) -> Done {
+        if !self.can_hold(number) {
+            return Ok(None);
+        }
+        let users = self.half_of(self.all_users());
+        let first = self.outside().history.holds.len();
+        self.attempt_holds(number, &users);
+        let connected = &self.connect_as(TREASURER)?;
+        let disk = SimDisk::new();
+        let path = &self.dir(number).path;
+        self.disk.copy_tree(path, &disk, path);
+        let build = &BuildDir::load(Arc::new(disk.mount()), path)?.attach(connected);
+        let treasury = self.treasury(build)?;
+        let holds = Holds { connected, kv: &*treasury.money().sources().kv, build };
+        self.command(async |_| holds.take(HoldStep::Hold, &users, REASON, &|_| {}).await).await?;
+        self.upsets.lock().reviewed_ms = Some(time::elapsed_ms());
+        tokio::time::sleep(LANDED_WITHIN).await;
+        self.bar_payments(first);
+        Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }
 
     /// Changes the records of the holds of these users that are not lifted: in one event or, if they last, in all.
@@ -181,13 +208,11 @@ impl Operator {
 
     /// Lets users win, holds the suspects during the delay, and records when the new packets are released.
     async fn win_and_review(&self, number: usize, suspects: &[Login]) -> Result<Vec<App>> {
-        let told =
-            || self.seen(number).told.keys().map(|(_, packet)| *packet).collect::<BTreeSet<PacketId>>();
-        let earlier = told();
+        let earlier = self.told_packets(number);
         let first_open = now();
         let apps = self.shake_all(number).await;
         let last_open = now();
-        let new = &told() - &earlier;
+        let new = &self.told_packets(number) - &earlier;
         self.hold_users(number, HoldStep::Hold, suspects).await?;
 
         skip_to(first_open.plus(DELAY - CHECKED_BEFORE)).await;
@@ -209,7 +234,11 @@ impl Operator {
         Ok(apps)
     }
 
-    async fn released_packets(&self, number: usize) -> Result<BTreeSet<PacketId>> {
+    pub(super) fn told_packets(&self, number: usize) -> BTreeSet<PacketId> {
+        self.seen(number).told.keys().map(|(_, packet)| *packet).collect()
+    }
+
+    pub(super) async fn released_packets(&self, number: usize) -> Result<BTreeSet<PacketId>> {
         let credits = self.purses(number).await?.into_iter().flat_map(|purse| purse.release.credits);
         Ok(credits.map(|credit| credit.packet).collect())
     }

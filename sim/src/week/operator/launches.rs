@@ -12,6 +12,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::launch::{Found, LaunchInputs, LaunchOptions, judge_existing, load_existing};
 use rand::RngExt;
+use ticket::id::BuildId;
 use ticket::manifest::{Manifest, publish_signed};
 use ticket::sign::SigningKey;
 
@@ -27,6 +28,16 @@ const SLOT_MS: u64 = 3_600_000;
 const FIRST_SLOT_AFTER_MS: u64 = SLOT_MS / 6;
 /// Shorter than a ticket's life, and so long that an event outlasts `deadline_days`.
 const BETWEEN_SLOTS_MS: u64 = 19 * SLOT_MS;
+
+/// The kind of a new event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Launch {
+    Plain,
+    /// The treasury follows it.
+    Followed,
+    /// Its build counts as a real one, which may be activated only once.
+    Unseeded,
+}
 
 /// Returns the folder with all directories of an event.
 pub fn folder(number: usize) -> PathBuf {
@@ -70,7 +81,7 @@ impl Operator {
             let dir = self.reuse_or_mint(connected, number).await?;
             let treasury = self.treasury(&dir)?;
             match procedure(connected, &treasury).launch(&options).await {
-                Ok(outcome) => Ok((dir, outcome)),
+                Ok(outcome) => Ok((self.attach(dir), outcome)),
                 // Nodes that have just started may not serve yet.
                 Err(failure) if failure.kind == ErrorKind::Unhealthy => not_yet(failure.message),
                 Err(failure) => Err(failure),
@@ -96,7 +107,9 @@ impl Operator {
             Found::Nothing => {}
         }
         self.disk.copy_tree(&backup(number), &self.disk, &path);
-        self.load(&path)
+        let dir = self.load(&path)?;
+        dir.refresh(connected).await;
+        Ok(dir)
     }
 
     /// Repeats the launch of a running event. It has to find the plan in force, and to change nothing.
@@ -124,13 +137,21 @@ impl Operator {
         self.disk.remove_tree(&path);
         write_tree(&self.disk, &path, &Minted::mint(self.chance.random(), &knobs, &[])?.build);
         // Finance's builds have no seed. A launch never moves a seeded one, whose activation leaves no mark.
-        let BuildDir { disk, manifest, .. } = self.load(&path)?;
-        let doing = "signing the abandoned build";
+        let build = self.unseed(&path)?;
+        Ok(Some(format!("build {build} is left in {}", path.display())))
+    }
+
+    /// Signs a build again, as one that has no seed.
+    pub(super) fn unseed(&self, path: &Path) -> Result<BuildId> {
+        let BuildDir { disk, manifest, .. } = self.load(path)?;
+        let doing = "signing a build without its seed";
         let key = SigningKey::load(&*disk, &path.join("keys/sign.key")).context(ErrorKind::Other, doing)?;
         let unseeded = Manifest { seeded: false, ..manifest };
         publish_signed(&*disk, &path.join("manifest.json"), &unseeded, &key)
             .context(ErrorKind::Other, doing)?;
-        Ok(Some(format!("build {} is left in {}", unseeded.build, path.display())))
+        publish_signed(&*disk, &path.join("roster.json"), &unseeded.roster(), &key)
+            .context(ErrorKind::Other, doing)?;
+        Ok(unseeded.build)
     }
 
     /// Returns the settings of an event whose first slot begins soon.

@@ -25,6 +25,7 @@ use world::subject::{NodeRole, PersonRole};
 use world::{NodeId, ZoneId};
 
 use super::{AGAIN_AFTER, APPROVER, Done, Operator, Phase, REASON, TREASURER, not_yet, skip_to, token_file};
+use crate::env::time;
 use crate::event::{HISTORY_KEY, write_tree};
 use crate::history::week::DailyLimits;
 use crate::host::node::DATA_DIR;
@@ -148,6 +149,7 @@ impl Operator {
     }
 
     pub(super) fn start(&self, nodes: &[NodeId], cluster: &Cluster) {
+        self.upsets.lock().note_repair();
         for node in nodes {
             self.shared.sites[node].cluster.lock().clone_from(cluster);
             self.shared.power.send(Power::On(*node)).expect("the driver runs");
@@ -155,6 +157,7 @@ impl Operator {
     }
 
     pub(super) async fn kill(&self, nodes: &[NodeId]) {
+        self.upsets.lock().note_kill(time::elapsed_ms());
         for node in nodes {
             self.shared.power.send(Power::Off(*node)).expect("the driver runs");
         }
@@ -167,11 +170,12 @@ impl Operator {
             return None;
         }
         let node = *self.nodes().choose(&mut self.chance)?;
-        let delay = Duration::from_millis(self.chance.random_range(0..CRASH_WITHIN_MS));
+        let delay_ms = self.chance.random_range(0..CRASH_WITHIN_MS);
+        self.upsets.lock().note_kill(time::elapsed_ms() + delay_ms);
         let power = self.shared.power.clone();
         self.shared.state.happened("nodes-crashed");
         Some(tokio::spawn(async move {
-            tokio::time::sleep(delay).await;
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
             for change in [Power::Off(node), Power::On(node)] {
                 power.send(change).expect("the driver runs");
                 tokio::time::sleep(AGAIN_AFTER).await;

@@ -87,7 +87,8 @@ impl Operator {
             treasury.money().credit_with_approval(connected, &mut report.clone(), &accept, REASON).await
         });
         let credited = credited.await?;
-        if report.missing_journals.is_empty() && report.unjournalled.count == 0 {
+        // With a store, finance's machine is lost together with the nodes.
+        if report.missing_journals.is_empty() && report.unjournalled.count == 0 && !self.has_store() {
             for told in self.seen(number).told.values_mut().filter(|told| !told.may_be_lost) {
                 told.is_known_to_finance = true;
             }
@@ -115,7 +116,8 @@ impl Operator {
     }
 
     pub(super) async fn release_short(&mut self, number: usize) -> Done {
-        if self.events[number].phase != Phase::Open || self.mandate(number).await?.is_some() {
+        let event = &self.events[number];
+        if event.phase != Phase::Open || event.is_followed || self.mandate(number).await?.is_some() {
             return Ok(None);
         }
         self.events[number].has_short_deadline = true;
@@ -124,7 +126,10 @@ impl Operator {
 
     pub(super) fn can_follow(&self, number: usize) -> bool {
         let event = &self.events[number];
-        event.phase == Phase::Open && !event.has_short_deadline && self.is_paid_by_cluster(number)
+        event.phase == Phase::Open
+            && !event.has_short_deadline
+            && !event.is_followed
+            && self.is_paid_by_cluster(number)
     }
 
     pub(super) async fn follow(&mut self, number: usize) -> Done {

@@ -2,13 +2,18 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin::advice::Command;
+use admin::backup::controls::Controls;
+use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Reason, Result};
 use admin::event::amend;
+use admin::event::distribute::BuildDir;
 use admin::money::catch_up::{Account, CatchUpOptions, Stated, catch_up};
 use admin::money::release::Revision;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use node::cluster::snapshot::{self, NewDisk};
 use node::process::storage::Storage;
 use payment::payout::settings::day_of;
@@ -17,15 +22,22 @@ use payment::restored;
 use ticket::money::Fen;
 use ticket::user::Login;
 use tokio::sync::mpsc;
+use treasury::restore::events::push_and_catch_up;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 
-use super::launches::{backup, folder, original};
-use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
+use super::launches::{Launch, backup, folder, original};
+use super::stored_restores::Choice;
+use super::users::HALF_PERCENT;
+use super::{Done, HOUR, Operator, Phase, REASON, broken, skip_to};
 use crate::env::time;
 use crate::history::week::{PaidBy, SeenRestore};
 use crate::host::node::DATA_DIR;
 use crate::week::outside::{Trouble, now};
+use crate::week::store::CACHE_DIR;
+
+/// Time in which every opener sees a change of the event.
+const SEEN_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct Snapshot {
@@ -46,6 +58,9 @@ async fn receive(mut pieces: mpsc::Receiver<Bytes>) -> Result<Bytes> {
 
 impl Operator {
     pub(super) async fn save(&mut self) -> Done {
+        if self.has_store() {
+            return self.save_to_store().boxed_local().await;
+        }
         let begun_ms = time::elapsed_ms();
         let file = self.command(async |connected| snapshot::save(connected, receive).await).await?;
         let words = format!("{} bytes", file.len());
@@ -56,10 +71,12 @@ impl Operator {
 
     /// Restores the newest snapshot, if it knows every event.
     pub(super) async fn restore(&mut self) -> Done {
+        if self.has_store() {
+            return self.restore_from_store(Choice::Newest).boxed_local().await;
+        }
         let usable = self.snapshot.clone().filter(|saved| saved.phases.len() == self.events.len());
         let Some(saved) = usable else { return Ok(None) };
-        self.kill(&self.nodes()).await;
-        self.shared.sites.values().for_each(|site| site.lose_disk());
+        self.lose_nodes().await;
         for (number, saved_phase) in saved.phases.iter().enumerate() {
             // Whatever was refunded or deleted since has to be finished again.
             let event = &mut self.events[number];
@@ -72,22 +89,32 @@ impl Operator {
                 told.may_be_lost |= told.last_ms > saved.begun_ms && !told.is_known_to_finance;
             }
         }
-        skip_to(now().plus(HOUR)).await;
-        let restore = SeenRestore { lost_ms: saved.begun_ms..time::elapsed_ms(), day: day_of(now()) };
-        self.outside().history.restores.push(restore);
-        self.cluster.id = Some(format!("restored-{}", time::elapsed_ms()));
-        self.fill_disks(&saved.file).await?;
+        self.rename_cluster(saved.begun_ms).await;
+        self.fill_disks(&saved.file, None).await?;
         for number in self.before(Phase::Deleted) {
             self.deploy_keys(self.dir(number), &self.cluster.nodes)?;
         }
         self.start(&self.nodes(), &self.cluster);
         self.is_behind = true;
-        self.was_restored = true;
         self.push_kept().await?;
         Ok(Some(format!("from the snapshot of {} ms", saved.begun_ms)))
     }
 
-    async fn fill_disks(&self, file: &[u8]) -> Result<()> {
+    pub(super) async fn lose_nodes(&self) {
+        self.kill(&self.nodes()).await;
+        self.shared.sites.values().for_each(|site| site.lose_disk());
+    }
+
+    /// Lets an hour pass, and records the restore of the snapshot that was begun at this time.
+    pub(super) async fn rename_cluster(&mut self, begun_ms: u64) {
+        skip_to(now().plus(HOUR)).await;
+        let restore = SeenRestore { lost_ms: begun_ms..time::elapsed_ms(), day: day_of(now()) };
+        self.outside().history.restores.push(restore);
+        self.cluster.id = Some(format!("restored-{}", time::elapsed_ms()));
+        self.was_restored = true;
+    }
+
+    pub(super) async fn fill_disks(&self, file: &[u8], controls: Option<&Controls>) -> Result<()> {
         let data_dir = Path::new(DATA_DIR);
         let mut disks = Vec::new();
         for node in self.cluster.storage_nodes() {
@@ -98,7 +125,7 @@ impl Operator {
         }
         let date = now();
         for zone in self.cluster.zones() {
-            let restored = snapshot::restore(file, &self.cluster, (&disks, zone), date).await;
+            let restored = snapshot::restore_with(file, &self.cluster, (&disks, zone), date, controls).await;
             restored.context(ErrorKind::Other, "restoring the snapshot")?;
         }
         for disk in disks {
@@ -115,7 +142,7 @@ impl Operator {
         let mut lost = 0;
         // The active event comes first, because nodes do not serve without its plan.
         for number in self.before(Phase::Deleted).into_iter().rev() {
-            let account = self.catch_up_event(number).await?;
+            let account = self.catch_up_event(number, self.dir(number)).await?;
             for win in &account.lost {
                 let packet = (Login::Number(win.user), win.packet);
                 self.seen(number).told.entry(packet).and_modify(|told| {
@@ -129,20 +156,71 @@ impl Operator {
         }
         self.is_behind = false;
         self.await_nodes().await?;
-        for number in self.before(Phase::Finished) {
-            self.resume(number).await?;
-        }
+        self.resume_restored().await?;
         Ok(Some(format!("{lost} packets are listed as lost")))
     }
 
+    /// Resumes the events that have caught up. Fails if one that was refunded takes an open before that.
+    pub(super) async fn resume_restored(&self) -> Result<()> {
+        for number in self.before(Phase::Finished) {
+            let event = &self.events[number];
+            if event.finished_ms.is_some() && !event.has_lost_directory {
+                tokio::time::sleep(SEEN_WITHIN).await;
+                if self.opens_any_ticket(number).boxed_local().await {
+                    return broken(format!("a ticket of event {number} was opened after its refund"));
+                }
+                self.shared.state.happened("refunded-tickets-void");
+            }
+            self.resume(number).await?;
+        }
+        Ok(())
+    }
+
+    /// Launches an event that no snapshot gets, lets users win, restores, and tries to launch its build again.
+    pub(super) async fn lose_launch(&mut self) -> Done {
+        self.close_events().await?;
+        self.stop_treasuries();
+        self.save().boxed_local().await?;
+        self.next_event(Launch::Unseeded).boxed_local().await?;
+        let number = self.newest();
+        self.win(HALF_PERCENT).boxed_local().await?;
+        if self.has_store() {
+            self.release_in_vain(number, &Default::default(), "no snapshot has its event").await?;
+            self.disk.remove_tree(&folder(number));
+        }
+        self.events.pop();
+        let lost = self.outside().history.events.pop().expect("it was launched");
+        self.restore().boxed_local().await?.context(ErrorKind::InvariantBroken, "the snapshot is gone")?;
+        self.catch_up().boxed_local().await?;
+        match self.launch(number, false).boxed_local().await {
+            Ok(_) => return broken(format!("build {} hands out its budget a second time", lost.build)),
+            Err(refusal) if refusal.kind == ErrorKind::Refused => {}
+            Err(failure) => return Err(failure),
+        }
+        let treasury = self.treasury(&self.load(&original(number))?)?;
+        let options = CatchUpOptions { reason: REASON.to_owned(), ..CatchUpOptions::default() };
+        let account = self.command(async |connected| {
+            treasury.build().refresh(connected).await;
+            catch_up(connected, &treasury, &options).await
+        });
+        let listed = account.await?.lost.len();
+        self.disk.remove_tree(&folder(number));
+        self.disk.remove_tree(&backup(number));
+        Ok(Some(format!("{listed} of the {} packets of build {} are listed", lost.told.len(), lost.build)))
+    }
+
     /// Runs `money catch-up`. Treasurers accept a loss only if the command asks for that, and they know why.
-    async fn catch_up_event(&self, number: usize) -> Result<Account> {
-        let treasury = self.treasury(self.dir(number))?;
+    pub(super) async fn catch_up_event(&self, number: usize, dir: &BuildDir) -> Result<Account> {
+        let treasury = self.treasury(dir)?;
         let wallet_hides = self.outside().troubles.values().any(|trouble| *trouble == Trouble::HidesPayments);
         let lacks_records = wallet_hides || self.events[number].has_lost_directory;
         let mut options = CatchUpOptions { reason: REASON.to_owned(), ..CatchUpOptions::default() };
         loop {
-            match self.command(async |connected| catch_up(connected, &treasury, &options).await).await {
+            let attempt = async |connected: &Connected| match self.has_store() {
+                true => push_and_catch_up(connected, &treasury, &options).await,
+                false => catch_up(connected, &treasury, &options).await,
+            };
+            match self.command(attempt).await {
                 // The wallet moved while this event was deleted.
                 Err(failure)
                     if failure.next().is_some_and(|next| next.command == Command::PayoutReaddress) =>
@@ -196,7 +274,9 @@ impl Operator {
         if self.events[number].phase >= Phase::Finished {
             return Ok(None);
         }
-        self.events[number].has_lost_directory = true;
+        // A store has all that the directory had recorded.
+        self.events[number].has_lost_directory = !self.has_store();
+        self.disk.remove_tree(Path::new(CACHE_DIR));
         self.disk.remove_tree(&folder(number));
         let original = original(number);
         self.disk.copy_tree(&backup(number), &self.disk, &original);

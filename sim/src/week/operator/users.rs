@@ -133,6 +133,16 @@ impl Operator {
         Ok((opened > 0).then(|| format!("{opened} packets")))
     }
 
+    /// Lets every app open its last ticket again. Returns true if any of these opens was acknowledged.
+    pub(super) async fn opens_any_ticket(&self, number: usize) -> bool {
+        let open_last = async |app: &App| {
+            let Some(ticket) = app.tickets.last() else { return false };
+            let (mut client, mut session) = self.log_in(app);
+            self.open(number, &mut client, &mut session, ticket).await
+        };
+        join_all(self.events[number].apps.iter().map(open_last)).await.contains(&true)
+    }
+
     pub(super) fn trouble(&mut self, trouble: Trouble) -> Done {
         let mut users: Vec<Login> = (1..=self.knobs.users).map(|user| Login::Number(UserId(user))).collect();
         users.shuffle(&mut self.chance);
