@@ -259,6 +259,7 @@ fn a_placed_cluster_is_drained_gets_a_new_disk_and_is_restored_from_a_snapshot()
     assert_eq!(running(&rehearsal)["c1"], [1, 2, 100, 101]);
     std::fs::remove_dir_all(build.join("journals")).expect("the later journals are gone");
     rehearsal.types("deploy keys --build BUILD", &build).expect(0);
+    tests::payouts::succeed(&rehearsal, "money catch-up --build BUILD --yes", &build);
     eventually("the rehearsal has the same books", || {
         let ran = rehearsal.types("reconcile run --build BUILD -o json", &build);
         eprintln!("{}", ran.err);

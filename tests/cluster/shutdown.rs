@@ -104,8 +104,11 @@ fn two_commands_start_a_cluster_one_after_the_other_and_down_leaves_no_node() {
     let waits =
         |output: &Output| String::from_utf8_lossy(&output.stderr).contains("waiting for another command");
     assert!(ended.iter().any(waits), "{ended:?}");
+    let treasury = || cluster.json("dev status")["treasury"]["pid"].as_u64();
+    assert!(treasury().is_some(), "a new cluster has a store");
     cluster.run("dev down").expect(0);
     assert_eq!(nodes_of(cluster.dir()), 0);
+    assert_eq!(treasury(), None);
 }
 
 #[test]

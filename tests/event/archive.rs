@@ -203,7 +203,7 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
     assert_eq!(lines, [json!(["autumn", "deleted", 60_000]), json!(["spring", "deleted", 70_000])]);
     second.run(&cluster, "deploy keys").expect(0);
     second.run(&cluster, "deploy push").says(7, &["was deleted"]);
-    second.run(&cluster, "deploy activate --start-in 1 --slot 900 --yes").says(7, &["the plan again"]);
+    second.run(&cluster, "deploy activate --start-in 1 --slot 900 --yes").says(7, &["its budget is spent"]);
 }
 
 #[test]

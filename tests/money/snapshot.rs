@@ -9,12 +9,14 @@ use std::time::Duration;
 use serde_json::Value;
 use shell::login::Login;
 use tests::event::{ORDER, build};
+use tests::payouts::succeed;
 use tests::{DevCluster, NODES, bearer, free_base_port, hongbao, path, within};
 use world::Clock;
 use world::clock::SystemClock;
 
 const OPENERS: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(20);
+const CATCH_UP: &str = "money catch-up --build BUILD --yes";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Opened {
@@ -109,7 +111,7 @@ fn check_file(file: &Path, dir: &Path) {
     hongbao(&["kv", "snapshot", "status", path(file)]).says(8, &["more follows"]);
 }
 
-/// Makes a cluster at the same addresses, with the same secrets, and brings the event's files to it.
+/// Makes a cluster at the same addresses, with the same secrets, brings the event's files to it, and catches up.
 fn restore(old: &DevCluster, file: &Path, build: &Path) -> DevCluster {
     let into = tempfile::tempdir().expect("a directory");
     let described = Path::new(old.dir()).join("cluster.toml");
@@ -119,6 +121,7 @@ fn restore(old: &DevCluster, file: &Path, build: &Path) -> DevCluster {
     for line in ["deploy keys", "deploy push"] {
         new.run(&format!("{line} --build {}", path(build))).expect(0);
     }
+    succeed(&new, CATCH_UP, build);
     new
 }
 
@@ -131,6 +134,7 @@ fn rehearse(file: &Path, build: &Path) -> usize {
     hongbao(&words).expect(0);
     let copy = DevCluster::up_in(into, &[]);
     copy.types("deploy keys --build BUILD", build).expect(0);
+    succeed(&copy, CATCH_UP, build);
     let totals = within(PATIENCE, "the copy's books are right", || {
         let ran = copy.types("reconcile run --build BUILD -o json", build);
         (ran.code == 0).then(|| ran.json()["report"]["totals"].take())

@@ -220,6 +220,7 @@ fn dry_runs_without_nodes_write_no_file() {
         (&*format!("cluster init --dir gala {MACHINES}"), 4, "holds a cluster already"),
         ("cluster init --dir other --node a1=127.0.0.1", 2, "describing the cluster"),
         ("cluster bundle --dir gala", 0, "c1.tar"),
+        ("backup init store --dir gala", 0, "would set up the store"),
         ("tls init --dir gala", 4, "already holds"),
         ("tls issue --dir gala", 0, "a1, b1, c1, operator"),
         ("tls issue --dir gala sue", 2, "add --role"),

@@ -13,6 +13,7 @@ use tests::{DevCluster, eventually, free_base_port, hongbao, path};
 use world::subject::NodeRole;
 
 const RELEASE: &str = "reconcile run --release --build BUILD";
+const CATCH_UP: &str = "money catch-up --build BUILD --yes";
 
 type Winnings = BTreeMap<String, u64>;
 
@@ -230,12 +231,16 @@ fn a_restore_from_before_or_amid_the_payments_pays_nobody_twice() {
     // A copy collects this cluster's journals, which the next one could not verify.
     let copy = Path::new(new.dir()).join("gala");
     tests::run(std::process::Command::new("cp").arg("-a").arg(&build).arg(&copy)).expect(0);
+    new.types("payout resume --yes --build BUILD", &copy).says(7, &["money catch-up", "--with"]);
+    new.types(CATCH_UP, &copy).expect(0);
     new.types("payout resume --yes --build BUILD", &copy).expect(0);
     check_paid(&new, &won);
     drop(new);
 
     let new = restore(&old, &before, &build);
     assert_eq!(payouts(&new), Value::Null, "the books have forgotten all payments");
+    new.types(RELEASE, &build).says(7, &["money catch-up", "--with"]);
+    new.types(CATCH_UP, &build).expect(0);
     new.types(RELEASE, &build).expect(0);
     check_paid(&new, &won);
     assert_eq!(new.json("dev wallet balances")["payments"], won.len());

@@ -125,7 +125,7 @@ class Event:
 
     def start(self, base_port: int, storage_port: int) -> None:
         """Starts a cluster with two storage nodes in zones a and b."""
-        self.start_nodes(f"dev up --base-port {base_port}")
+        self.start_nodes(f"dev up --no-backup --base-port {base_port}")
         for index, node in enumerate(STORAGE_NODES):
             self.start_nodes(f"node add {node} --storage --base-port {storage_port + index * PORTS_PER_NODE} --yes")
         self.do("kv rebalance --yes")

@@ -76,6 +76,7 @@ fn the_money_snapshot_restores_an_event_that_ends_with_books_that_agree() {
     done("deploy push --build build");
     done("switch set settling on --yes");
     done("deploy close --grace 0 --yes --event gala");
+    done("money catch-up --build build --yes");
     within(PATIENCE, "the queue is settled and all is credited", || {
         // The journals of issue end with the snapshot.
         let credit = "reconcile run --build build --credit --accept incomplete --reason restored";

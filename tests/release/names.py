@@ -30,6 +30,7 @@ BY_CHANCE = (
     "payout retry .skipped[]",
     "zone undrain .left[]",
     "zone undrain .moved[]",
+    ".notices[]",
     ".troubles[]",
 )
 #: A value for every rule of a running event.
