@@ -1,6 +1,7 @@
-//! The books: audits, finance's exports, dead letters, and a restore from a snapshot.
+//! The books: audits, finance's exports, dead letters, backups and restores.
 
 mod audit;
+mod backups;
 mod dead_letters;
 mod snapshot;
 mod sponsor_exports;

@@ -1,0 +1,121 @@
+//! Two treasurers run an event whose store is a bucket of MinIO, lose every machine in mid-slot, and finish it.
+
+use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+
+use tempfile::TempDir;
+use tests::{Background, Endpoint, eventually, free_base_port, here, run};
+
+use super::company::{BackEnd, Company, FINISH, SPONSORS};
+
+const BUCKET: &str = "backups";
+const ACCESS_KEY: &str = "finance";
+const SECRET_KEY: &str = "only-for-this-test";
+
+/// A server on this machine with one empty bucket. It ends with the test.
+struct Minio {
+    _server: Background,
+    _home: TempDir,
+    address: String,
+}
+
+impl Minio {
+    fn start() -> Minio {
+        let program = run(&mut Command::new(here().join("../deploy/setup/minio.sh"))).expect(0).out;
+        let home = tempfile::tempdir().expect("a directory");
+        let data = home.path().join("data");
+        fs::create_dir_all(data.join(BUCKET)).expect("created");
+        let address = format!("127.0.0.1:{}", free_base_port());
+        let mut command = Command::new(program.trim());
+        command.args(["server", "--quiet", "--address", &address]).arg(data).env("HOME", home.path());
+        command.env("MINIO_ROOT_USER", ACCESS_KEY).env("MINIO_ROOT_PASSWORD", SECRET_KEY);
+        let mut server = Background::start(command.env("MINIO_UPDATE", "off").env("MINIO_BROWSER", "off"));
+        let endpoint = Endpoint { address: address.clone(), tls: None };
+        eventually("MinIO serves", || {
+            assert_eq!(server.0.try_wait().expect("a child"), None, "MinIO has ended");
+            TcpStream::connect(&address).ok()?;
+            let health = run(endpoint.curl("/minio/health/cluster").arg("--fail"));
+            (health.code == 0).then_some(())
+        });
+        Minio { _server: server, _home: home, address }
+    }
+
+    /// Prepares a command line that ends with the store's URL, with the bucket's endpoint and keys.
+    fn command(&self, company: &Company, line: &str) -> Command {
+        let line = format!("{line} s3://{BUCKET}/gala --endpoint http://{}", self.address);
+        let mut command = company.bare_command(&line);
+        command.env("AWS_ACCESS_KEY_ID", ACCESS_KEY).env("AWS_SECRET_ACCESS_KEY", SECRET_KEY);
+        command
+    }
+}
+
+fn company_with_bucket(minio: &Minio) -> Company {
+    let mut company = Company::without_store(BackEnd::OutsideWallet);
+    company.appoint_two_treasurers();
+    company.cluster.run("dev down").expect(0);
+    run(minio.command(&company, "backup init").args(["--dir", company.cluster.dir()])).expect(0);
+    company.put_key_into_safe();
+    company.cluster.up_again();
+    company.await_no_notice();
+    company
+}
+
+fn check_sponsors(company: &Company) {
+    let exported = company.json("export statement --build BUILD --out statements");
+    let statements = exported["sponsors"].as_array().expect("statements");
+    assert_eq!(statements.len(), SPONSORS.len());
+    for ((sponsor, funded_fen), statement) in SPONSORS.into_iter().zip(statements) {
+        let told_fen = company.sponsored[sponsor];
+        assert_eq!(statement["sponsor"], sponsor);
+        assert_eq!(statement["funded"]["fen"], funded_fen, "{statement}");
+        assert_eq!(statement["payouts"]["paid_fen"], told_fen, "{statement}");
+        assert_eq!(statement["refunded"]["fen"], funded_fen - told_fen, "{statement}");
+        assert_eq!(statement["is_final"], true, "{statement}");
+    }
+}
+
+#[test]
+#[ignore = "long: installs MinIO, and runs two clusters in turn"]
+fn an_event_that_is_restored_from_bucket_and_key_alone_ends_with_each_wallet_and_sponsor_right_to_the_fen() {
+    let minio = Minio::start();
+    let mut company = company_with_bucket(&minio);
+    company.launch_and_close_terminal("--follow");
+    company.win("mei");
+    company.check_paid_except(&[]);
+    company.amend();
+    company.hold("bot");
+    let held_fen = company.win("bot");
+    company.win("lan");
+    company.check_paid_except(&["bot"]);
+    // This winner's money is released, and still on its way when the cluster is lost.
+    company.wallet.as_mut().expect("a wallet").kill();
+    company.win("wei");
+    company.await_payouts("released_fen", company.told_fen());
+
+    company.lose_everything();
+    company.wallet.as_mut().expect("a wallet").restart();
+    let account = company.restore_by(minio.command(&company, "backup restore --from"));
+    assert_eq!(account["lost"].as_array().map(Vec::len), Some(0), "{account}");
+    for line in ["payout resume", "resume"] {
+        company.insists(&format!("{line} --build BUILD --yes")).expect(0);
+    }
+    company.start_second_slot();
+    company.win("mei");
+    let mut newcomers = (1..).map(|number| format!("newcomer-{number}"));
+    eventually("both sponsors have winners", || {
+        company.win(&newcomers.next().expect("another user"));
+        (company.sponsored.len() == SPONSORS.len()).then_some(())
+    });
+    // Nobody has asked to follow since the restore.
+    company.check_paid_except(&["bot"]);
+    assert_eq!(company.payouts("held_fen"), held_fen);
+
+    company.insists("payout unhold bot --build BUILD --reason appeal --yes").expect(0);
+    company.insists(FINISH).says(0, &["is finished"]);
+    company.check_paid_except(&[]);
+    check_sponsors(&company);
+    let statement = company.wallet.as_ref().expect("a wallet").statement();
+    let compared = company.json(&format!("reconcile run --build BUILD --statement {}", statement.display()));
+    assert_eq!(compared["report"]["verdict"], "clean", "{compared}");
+}

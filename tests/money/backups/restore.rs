@@ -1,0 +1,143 @@
+//! `backup restore` brings back what happened after its snapshot, and the old cluster moves no more money.
+//!
+//! The treasury saves a snapshot after each launch and amendment, so these tests name an earlier one.
+
+use tests::{eventually, run};
+
+use super::company::{
+    BackEnd, CONFLICT, Company, DENIED, FINISH, LAUNCH, REFUSED, RELEASE, RESUME_PAYOUTS, SPONSORS,
+};
+use super::files::copy;
+
+#[test]
+fn a_restore_brings_back_a_later_amendment_hold_revocation_and_payment() {
+    let mut company = Company::with_store(BackEnd::OutsideWallet);
+    for person in ["eve", "otto"] {
+        company.insists(&company.appointment(person, "operator")).expect(0);
+    }
+    company.launch_and_close_terminal("--follow");
+    let snapshot = company.save_snapshot();
+    company.amend();
+    company.insists("person revoke eve").expect(0);
+    company.hold("bot");
+    let held_fen = company.win("bot");
+    company.win("mei");
+    // The store has holds and revocations before each release.
+    company.await_payouts("released_fen", company.told_fen());
+    company.check_paid_except(&["bot"]);
+
+    company.lose_everything();
+    let account = company.restore(&snapshot);
+    assert_eq!(account["amendments_applied"].as_array().map(Vec::len), Some(1), "{account}");
+    let funded_fen: u64 = SPONSORS.iter().map(|(_, fen)| fen).sum();
+    assert_eq!(company.json("event show")["funded_fen"], funded_fen);
+    company.await_answer("otto", 0);
+    company.types_as("eve", "person list").expect(DENIED);
+    company.insists(RESUME_PAYOUTS).expect(0);
+    company.await_payouts("held_fen", held_fen);
+    company.check_paid_except(&["bot"]);
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
+fn a_restore_books_the_opens_that_waited_for_their_delay() {
+    const WINNERS: [&str; 2] = ["winner-mei", "winner-lan"];
+    let mut company = Company::with_store(BackEnd::OutsideWallet);
+    company.launch_and_close_terminal("--follow --delay 30m");
+    let snapshot = company.save_snapshot();
+    for user in WINNERS {
+        company.win(user);
+        company.await_logged_open(user);
+    }
+
+    company.lose_everything();
+    let account = company.restore(&snapshot);
+    assert_eq!(account["opens"], WINNERS.len(), "{account}");
+    assert_eq!(account["lost"].as_array().map(Vec::len), Some(0), "{account}");
+    company.insists(RESUME_PAYOUTS).expect(0);
+    assert_eq!(company.payouts("released_fen"), 0, "the delay is not over");
+    company.insists(&format!("{RELEASE} --delay 0")).expect(0);
+    company.check_paid_except(&[]);
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
+fn a_restore_knows_the_bank_files_of_a_second_copy_of_the_build_directory() {
+    let mut company = Company::with_store(BackEnd::BankFiles);
+    company.insists(LAUNCH).expect(0);
+    copy(&company.file("desk/build"), &company.file("desk/laptop/build"));
+    company.win("mei");
+    company.win("lan");
+    let snapshot = company.save_snapshot();
+    company.release("laptop/build");
+    company.pay_by_bank("laptop/build", "mei");
+
+    company.lose_everything();
+    company.restore(&snapshot);
+    company.insists(RESUME_PAYOUTS).expect(0);
+    company.check_bank_has_paid("mei");
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
+fn a_restore_keeps_the_tickets_of_a_refunded_event_void() {
+    let mut company = Company::with_store(BackEnd::OutsideWallet);
+    company.insists(LAUNCH).expect(0);
+    company.win("mei");
+    let token = company.cluster.log_in("late");
+    let ticket = company.cluster.ticket("a1", &token);
+    let snapshot = company.save_snapshot();
+    let refunded_fen = company.json(FINISH)["totals"]["refunded_fen"].as_u64().expect("an amount");
+
+    company.lose_everything();
+    let account = company.restore(&snapshot);
+    assert_eq!(account["was_refunded"], true, "{account}");
+    company.check_void(&token, &ticket);
+    company.insists(RESUME_PAYOUTS).expect(0);
+    assert_eq!(company.json(FINISH)["totals"]["refunded_fen"], refunded_fen);
+    company.check_paid_except(&[]);
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
+fn an_event_that_began_after_the_snapshot_cannot_be_launched_again_from_its_inputs() {
+    let mut company = Company::with_store(BackEnd::OutsideWallet);
+    let snapshot = company.save_snapshot();
+    company.insists(LAUNCH).expect(0);
+    let won_fen = company.win("mei");
+    company.release("BUILD");
+
+    company.lose_everything();
+    let account = company.restore(&snapshot);
+    assert_eq!(account["unbooked"][0]["user_id"], "mei", "{account}");
+    assert_eq!(account["unbooked"][0]["released_fen"], won_fen, "{account}");
+    company.insists(LAUNCH).says(CONFLICT, &["ran before this cluster was restored"]);
+}
+
+#[test]
+#[ignore = "long: restores a cluster, and restarts the old one"]
+fn an_old_cluster_that_comes_back_after_a_restore_releases_nothing() {
+    const TAKEN_OVER: &str = "has taken it over";
+    let mut company = Company::with_store(BackEnd::EmbeddedWallet);
+    company.insists(LAUNCH).expect(0);
+    let released_fen = company.win("mei");
+    company.release("BUILD");
+    company.check_paid_except(&[]);
+    company.cluster.run("dev down").expect(0);
+    let restore =
+        "backup restore --from file://HOME/store --recovery-key HOME/recovery.key --dir HOME/new --yes";
+    run(&mut company.bare_command(restore)).says(0, &["owns the backup store now", "hongbao dev up"]);
+
+    company.cluster.up_again();
+    company.win("lan");
+    // A release that does not see the new open yet has nothing to do.
+    let release = || Some(company.insists(RELEASE)).filter(|ran| ran.code != 0);
+    eventually("the release fails", release).says(REFUSED, &[TAKEN_OVER]);
+    assert_eq!(company.payouts("released_fen"), released_fen);
+    company.check_paid_except(&["lan"]);
+
+    let mut treasury = company.start_on_screen(company.command("ada", "treasury serve"));
+    let ended = eventually("its treasury ends", || treasury.0.try_wait().expect("a process"));
+    assert_eq!(ended.code(), Some(REFUSED), "{}", company.screen());
+    assert!(company.screen().contains(TAKEN_OVER), "{}", company.screen());
+}
