@@ -345,6 +345,11 @@ impl Cluster {
         files.chain(own_key).chain(edge_key).chain(office_key).chain(self.payout_secrets_of(node)).collect()
     }
 
+    /// Returns true for a cluster that `hongbao dev up` has made.
+    pub fn is_dev(&self) -> bool {
+        self.name == "dev" && self.nodes.iter().all(|node| node.peers.starts_with("127.0.0.1:"))
+    }
+
     pub fn disk_mark(&self) -> &str {
         self.id.as_deref().unwrap_or(&self.name)
     }

@@ -341,7 +341,7 @@ async fn run(cli: Cli) -> Result<()> {
     match cli.command {
         Command::Demo(args) => Box::pin(lab::demo::run(args, format)).await,
         Command::Dev(command) => lab::dev::run(command, format).await,
-        Command::Cluster(command) => cluster::run(command, format),
+        Command::Cluster(command) => cluster::run(command, format).await,
         Command::Node(command) => Box::pin(nodes::run(command, format)).await,
         Command::Serve { cluster, node, insecure } => {
             Box::pin(node::run_with(&cluster, node, insecure, Some(office::site))).await

@@ -3,13 +3,13 @@
 //! ```text
 //!   {"format":1,"cluster":"<cluster.toml>","files":[{"name":"ca/ca.key","content":BASE64,"is_secret":true},…]}
 //! ```
-//! Invariants: only the recovery key opens it. The operators' secrets are in it unwrapped, because their means to
+//! Invariants: only the operators and the recovery key can read or replace it. The operators' secrets are in it unwrapped, because their means to
 //! unwrap them may be lost too. A key that only its node can unwrap stays as it is.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use admin::backup::{Base64, RecoveryKey, Store, files_below, is_contained};
+use admin::backup::{Base64, RecoveryKey, Store, StoreKey, files_below, is_contained};
 use admin::cluster::nodes::settings;
 use admin::config::{Backup, Cluster};
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -20,6 +20,7 @@ use world::disk::{Disk, RealDisk};
 use world::{UnixMs, wrap};
 use zeroize::Zeroizing;
 
+pub(crate) const KEY_FILE: &str = "secrets/directory.key";
 const FOLDERS: [&str; 3] = ["ca", SECRETS, "tls"];
 
 #[derive(Serialize, Deserialize)]
@@ -55,8 +56,11 @@ pub async fn save(dir: &ClusterDir, store: &Store, now: UnixMs) -> Result<()> {
     }
     let cluster = dir.cluster()?;
     let packed = Zeroizing::new(encode(&PackedDirectory::of(dir.path(), &cluster)?));
+    let key = StoreKey::load(&dir.path().join(KEY_FILE)).map_err(|error| {
+        error.prefixed("put recovery.key beside cluster.toml, and repeat `hongbao backup init`")
+    })?;
     store.refresh().await?;
-    store.set_directory(&packed, settings(&cluster), now).await
+    store.set_directory(&key, &packed, settings(&cluster), now).await
 }
 
 impl PackedDirectory {
@@ -98,9 +102,7 @@ impl PackedDirectory {
         let missing =
             "the backup store lacks the cluster's directory, which `hongbao backup save` puts there";
         let stored = store.directory()?.context(ErrorKind::NotFound, missing)?;
-        let opened = key.open(&store.fetch_directory(&stored).await?);
-        let opened = opened
-            .context(ErrorKind::Unverified, "the recovery key does not open the cluster's directory")?;
+        let opened = Zeroizing::new(store.fetch_directory(&key.directory_key(), &stored).await?);
         decode("the cluster's directory", &opened).context(ErrorKind::Unverified, "reading the backup store")
     }
 

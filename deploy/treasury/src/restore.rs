@@ -216,6 +216,8 @@ impl Restore {
 
         if !is_rehearsal {
             warnings.extend(nodes::wrap_keys(&cluster, &store).await?);
+        }
+        if !is_rehearsal && !cluster.is_dev() {
             ClusterDir::load(home)?.mark_restored()?;
         }
         target::place_builds(home, &self.dir, &mut events)?;

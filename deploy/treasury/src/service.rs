@@ -31,7 +31,7 @@ use shell::cluster_dir::ClusterDir;
 use ticket::control::{EventRecord, EventState};
 use tokio::sync::watch::{Sender, channel};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use world::backoff::Backoff;
 use world::{Clock, UnixMs, rng};
 
@@ -43,6 +43,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const READ_STORE_EVERY: Duration = Duration::from_secs(2);
 /// Looks after which the controls are read although no command has run, while an event is unfinished.
 const FULL_LOOK_EVERY: u32 = 3;
+/// Time between two offers of the lease by a treasury that cannot read the store.
+const YIELD_EVERY: Duration = Duration::from_secs(60);
+const READING: &str = "reading the store";
 const SAVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// What a treasury works with.
@@ -126,9 +129,7 @@ impl Service {
     /// Gives the lease up, so that a standby need not wait for its end.
     pub async fn leave(&self) {
         tracing::info!("stopping");
-        let beat = TreasuryBeat { is_leaving: true, ..self.0.beat() };
-        // Otherwise the lease expires.
-        let _ = watch::treasury_beat(&self.0.connected, &beat).await;
+        self.0.leave().await;
     }
 }
 
@@ -145,8 +146,21 @@ impl Shared {
         }
     }
 
+    async fn leave(&self) {
+        let beat = TreasuryBeat { is_leaving: true, ..self.beat() };
+        // Otherwise the lease expires.
+        let _ = watch::treasury_beat(&self.connected, &beat).await;
+    }
+
     async fn keep_beating(self: Arc<Shared>, lease: Sender<bool>) {
+        let mut yield_at = Instant::now();
         loop {
+            // A standby may still reach the store. Without one, this treasury takes the lease again, and reports.
+            if *lease.borrow() && self.problems.lasts(READING) && yield_at <= Instant::now() {
+                self.leave().await;
+                sleep(2 * TREASURY_BEAT_EVERY).await;
+                yield_at = Instant::now() + YIELD_EVERY;
+            }
             let answer = watch::treasury_beat(&self.connected, &self.beat()).await;
             self.problems.note("reporting to the nodes", answer.as_ref().err());
             // Without an answer, the work goes on: it waits for the cluster by itself.
@@ -163,7 +177,7 @@ impl Shared {
         match self.store.check_owner() {
             Err(error) if error.fault() == Some(StoreFault::TakenOver) => return Err(error.into()),
             owned => {
-                self.problems.note("reading the store", read.and(owned.map_err(OpError::from)).err().as_ref())
+                self.problems.note(READING, read.and(owned.map_err(OpError::from)).err().as_ref())
             }
         }
         Ok(())

@@ -17,6 +17,7 @@ use world::disk::{Disk, RealDisk};
 use crate::directory::{self, write_file};
 
 pub const RECOVERY_KEY_FILE: &str = "recovery.key";
+pub(crate) const BUCKET_CA_FILE: &str = "secrets/bucket-ca.crt";
 
 /// A store that is to be set up, or whose setup is repeated.
 pub struct Setup<'a> {
@@ -64,12 +65,21 @@ impl Setup<'_> {
                 .context(ErrorKind::Other, format_args!("making {}", root.display()))?;
         }
         let (key, recovery) = self.keys(&backup)?;
+        if let Some(recovery) = &recovery {
+            let text = recovery.directory_key().to_text();
+            write_file(&self.dir.path().join(directory::KEY_FILE), text.as_bytes(), self.wraps)?;
+        }
         let bucket_text = self.bucket_keys.as_ref().map(BucketKeys::to_text);
         let objects = connect(&backup, self.bucket_keys)?;
         let store = Store::new(objects, key, &backup, Arc::new(RealDisk), cluster.disk_mark());
         store.found().await?;
         if let Some((file, text)) = backup.bucket_keys_file.take().zip(bucket_text) {
             write_file(&file, text.as_bytes(), self.wraps)?;
+        }
+        if let Some(file) = table.ca_file.as_mut().filter(|_| is_new) {
+            let pem = RealDisk.read(file).context(ErrorKind::Invalid, file.display())?;
+            write_file(&self.dir.path().join(BUCKET_CA_FILE), &pem, false)?;
+            *file = PathBuf::from(BUCKET_CA_FILE);
         }
         let certificate = cluster.tls_dir.as_ref().map(|tls| tls.join(TREASURY).with_extension("crt"));
         if certificate.is_some_and(|file| !file.exists()) {

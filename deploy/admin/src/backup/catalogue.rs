@@ -51,7 +51,7 @@ pub struct StoredDirectory {
     pub saved_ms: UnixMs,
     /// The digest of the settings in its `cluster.toml`.
     pub settings: Digest,
-    /// Its files, sealed for the recovery key.
+    /// Its files, sealed with the operators' key.
     pub blob: Blob,
 }
 

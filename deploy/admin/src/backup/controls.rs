@@ -123,7 +123,8 @@ pub fn keep<'a>(store: &'a Store, kv: &'a dyn Kv, look: Look) -> BoxFuture<'a, R
         for restored in restored::read_all(kv).await?.iter().filter(|restored| restored.is_behind()) {
             current.inherit(&logged, restored.build)?;
         }
-        let is_outdated = is_own && journal_entries < logged.journal_entries;
+        let latest = Controls::logged(store)?;
+        let is_outdated = latest.cluster == current.cluster && journal_entries < latest.journal_entries;
         if !is_outdated {
             match store.set(NOTE, &current).await {
                 // Another machine has logged them at the same moment.

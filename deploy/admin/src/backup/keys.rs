@@ -1,21 +1,20 @@
 //! The keys of a backup store.
 //!
 //! ```text
-//!   recovery.key   hongbao-key-recovery-1 HEX(seed 32 | X25519 secret 32 | X25519 public 32)     in a safe
-//!   backup.key     hongbao-key-backup-1   HEX(secret 32 | X25519 public 32)                      with treasurers
-//!   bucket.key     hongbao-key-bucket-1   ACCESS_KEY SECRET_KEY
+//!   recovery.key    hongbao-key-recovery-1 HEX(32 bytes)            in a safe
+//!   backup.key      hongbao-key-backup-1 HEX(32 bytes)              with treasurers and the treasury
+//!   directory.key   hongbao-key-backup-1 HEX(32 bytes)              with the operators
+//!   bucket.key      hongbao-key-bucket-1 ACCESS_KEY SECRET_KEY
 //! ```
-//! The seed gives the store's secret, and the key that appoints treasurers. The cluster's directory has the CA's key,
-//! so it is sealed to the X25519 key with HPKE (RFC 9180), and treasurers cannot read it.
+//! The recovery key gives the next two, and the key that appoints treasurers. The cluster's directory has the CA's key,
+//! so it is sealed with `directory.key` first: treasurers can neither read nor forge it.
 //!
-//! Invariant: nothing leads from `backup.key` to the recovery key.
+//! Invariant: nothing leads from one derived key to another, or back to the recovery key.
 
 use std::path::Path;
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
-use rustls::crypto::aws_lc_rs::hpke::DH_KEM_X25519_HKDF_SHA256_AES_256 as HPKE;
-use rustls::crypto::hpke::{EncapsulatedSecret, Hpke, HpkePrivateKey, HpkePublicKey};
 use ticket::digest::Digest;
 use ticket::sign::SigningKey;
 use world::disk::RealDisk;
@@ -30,22 +29,18 @@ const STORE_LABEL: &str = "hongbao-key-backup-1";
 const BUCKET_LABEL: &str = "hongbao-key-bucket-1";
 const KEY_LEN: usize = 32;
 const OBJECT_FORMAT: u8 = 1;
-const DIRECTORY_INFO: &[u8] = b"hongbao cluster directory 1";
 
 type Secret = Zeroizing<[u8; KEY_LEN]>;
 
 /// The key that opens everything in a store.
 pub struct RecoveryKey {
     seed: Secret,
-    opening: Secret,
-    sealing: [u8; KEY_LEN],
 }
 
-/// The key with which treasurers read and write a store.
+/// A key that seals objects: that of a whole store, or that of the cluster's directory in it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoreKey {
     secret: Secret,
-    sealing: [u8; KEY_LEN],
 }
 
 /// The access keys of a bucket.
@@ -60,70 +55,57 @@ fn derive(purpose: &str, secret: &Secret) -> Secret {
     Zeroizing::new(blake3::derive_key(purpose, &**secret))
 }
 
-fn to_text(label: &str, parts: &[&[u8]]) -> Zeroizing<String> {
-    let digits = Zeroizing::new(HEX.encode(&Zeroizing::new(parts.concat())));
-    Zeroizing::new(format!("{label} {}\n", *digits))
+fn to_text(label: &str, secret: &Secret) -> Zeroizing<String> {
+    Zeroizing::new(format!("{label} {}\n", *Zeroizing::new(HEX.encode(&**secret))))
 }
 
-/// Reads a key file of `N` parts. A key that was copied from paper may have spaces and line breaks.
-fn load_parts<const N: usize>(path: &Path, label: &str, what: &str) -> Result<[Secret; N]> {
+/// Reads a key file. A key that was copied from paper may have spaces and line breaks.
+fn load_secret(path: &Path, label: &str, what: &str) -> Result<Secret> {
     let text = Zeroizing::new(read_secret(&RealDisk, path)?);
     let digits =
         text.strip_prefix(label).map(|rest| Zeroizing::new(String::from_iter(rest.split_whitespace())));
     let bytes = digits.and_then(|digits| HEX.decode(digits.as_bytes()).ok()).map(Zeroizing::new);
-    let Some(bytes) = bytes.filter(|bytes| bytes.len() == N * KEY_LEN) else {
-        let message = format!("{} does not hold {what}, which begins with {label}", path.display());
-        return Err(OpError::new(ErrorKind::Invalid, message));
-    };
-    let (parts, _) = bytes.as_chunks::<KEY_LEN>();
-    Ok(std::array::from_fn(|number| Zeroizing::new(parts[number])))
+    let secret = bytes.and_then(|bytes| bytes[..].try_into().ok()).map(Zeroizing::new);
+    let fault =
+        format_args!("{} does not hold {what}: the word {label}, and 64 hexadecimal digits", path.display());
+    secret.context(ErrorKind::Invalid, fault)
 }
 
 impl RecoveryKey {
     pub fn generate() -> Result<RecoveryKey> {
-        let doing = "generating the recovery key";
-        let seed = Zeroizing::new(rng::secret_bytes().context(ErrorKind::Other, doing)?);
-        let (public, private) = HPKE.generate_key_pair().context(ErrorKind::Other, doing)?;
-        let opening = Zeroizing::new(private.secret_bytes().try_into().expect("an X25519 key has 32 bytes"));
-        let sealing = public.0[..].try_into().expect("an X25519 key has 32 bytes");
-        Ok(RecoveryKey { seed, opening, sealing })
+        let seed = rng::secret_bytes().context(ErrorKind::Other, "generating the recovery key")?;
+        Ok(RecoveryKey { seed: Zeroizing::new(seed) })
     }
 
     pub fn load(path: &Path) -> Result<RecoveryKey> {
-        let [seed, opening, sealing] = load_parts(path, RECOVERY_LABEL, "a recovery key")?;
-        Ok(RecoveryKey { seed, opening, sealing: *sealing })
+        Ok(RecoveryKey { seed: load_secret(path, RECOVERY_LABEL, "a recovery key")? })
     }
 
     pub fn to_text(&self) -> Zeroizing<String> {
-        to_text(RECOVERY_LABEL, &[&*self.seed, &*self.opening, &self.sealing])
+        to_text(RECOVERY_LABEL, &self.seed)
     }
 
     pub fn store_key(&self) -> StoreKey {
-        StoreKey { secret: derive("hongbao 2027 backup store", &self.seed), sealing: self.sealing }
+        StoreKey { secret: derive("hongbao 2027 backup store", &self.seed) }
+    }
+
+    pub fn directory_key(&self) -> StoreKey {
+        StoreKey { secret: derive("hongbao 2027 backup directory", &self.seed) }
     }
 
     /// Returns the key that signs the appointment of a treasurer.
     pub fn signing_key(&self) -> SigningKey {
         SigningKey::from_bytes(*derive("hongbao 2027 backup appointment", &self.seed))
     }
-
-    /// Opens what [`StoreKey::seal_for_recovery`] has sealed.
-    pub fn open(&self, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        let (encapsulated, ciphertext) = sealed.split_at_checked(KEY_LEN)?;
-        let encapsulated = EncapsulatedSecret(encapsulated.to_vec());
-        let private = HpkePrivateKey::from(self.opening.to_vec());
-        HPKE.open(&encapsulated, DIRECTORY_INFO, &[], ciphertext, &private).ok().map(Zeroizing::new)
-    }
 }
 
 impl StoreKey {
     pub fn load(path: &Path) -> Result<StoreKey> {
-        let [secret, sealing] = load_parts(path, STORE_LABEL, "the key of a backup store")?;
-        Ok(StoreKey { secret, sealing: *sealing })
+        Ok(StoreKey { secret: load_secret(path, STORE_LABEL, "a key of a backup store")? })
     }
 
     pub fn to_text(&self) -> Zeroizing<String> {
-        to_text(STORE_LABEL, &[&*self.secret, &self.sealing])
+        to_text(STORE_LABEL, &self.secret)
     }
 
     /// Returns a name for the store that reveals nothing about its key.
@@ -157,14 +139,6 @@ impl StoreKey {
         content.truncate(len);
         Some(content)
     }
-
-    /// Encrypts a content so that only the recovery key opens it.
-    pub fn seal_for_recovery(&self, content: &[u8]) -> Result<Vec<u8>> {
-        let sealed = HPKE.seal(DIRECTORY_INFO, &[], content, &HpkePublicKey(self.sealing.to_vec()));
-        let (encapsulated, ciphertext) =
-            sealed.context(ErrorKind::Other, "encrypting for the recovery key")?;
-        Ok([encapsulated.0, ciphertext].concat())
-    }
 }
 
 impl BucketKeys {
@@ -190,6 +164,9 @@ impl BucketKeys {
 mod tests {
     use super::*;
 
+    /// An object of format 1, computed from its layout with Python's `cryptography` and `blake3`.
+    const SAMPLE: &str = "01000102030405060708090a0bac553c7a089a38dee2149a36a17aba53832e4ad5";
+
     #[test]
     fn a_recovery_key_is_read_as_it_was_copied_from_paper() {
         let key = RecoveryKey::generate().expect("generated");
@@ -214,10 +191,10 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_recovery_key_opens_the_clusters_directory() {
-        let key = RecoveryKey::generate().expect("generated");
-        let sealed = key.store_key().seal_for_recovery(b"the CA").expect("sealed");
-        assert_eq!(key.open(&sealed).expect("opened").as_slice(), b"the CA");
-        assert!(RecoveryKey::generate().expect("generated").open(&sealed).is_none());
+    fn the_keys_and_the_objects_of_a_store_are_frozen() {
+        let key = RecoveryKey { seed: Zeroizing::new([7; KEY_LEN]) };
+        let sealed = HEX.decode(SAMPLE.as_bytes()).expect("digits");
+        assert_eq!(key.store_key().open("log/main/head", &sealed), Some(b"gala".to_vec()));
+        assert_eq!(key.directory_key().open("log/main/head", &sealed), None);
     }
 }

@@ -13,7 +13,6 @@
 
 mod position;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +31,7 @@ use world::mutant::{Mutant, armed};
 use self::position::Position;
 use super::blob::PART_BYTES;
 use super::entry::{Content, Entry, Item, Kind};
+use super::tree::Base64;
 use super::vault::{Outcome, Vault};
 
 const READS_AT_ONCE_MAX: u64 = 16;
@@ -70,9 +70,6 @@ struct Turn {
     saved: u64,
     has_unsaved_notes: bool,
 }
-
-/// The names of the notes that entries have given another value.
-type Changed = BTreeSet<String>;
 
 impl Log {
     /// Opens this machine's copy. It does not call the store.
@@ -156,10 +153,9 @@ impl Log {
     }
 
     /// Reads the entries that this machine lacks.
-    async fn read_tail(&self, turn: &mut Turn) -> Outcome<Changed> {
-        let mut changed = Changed::new();
+    async fn read_tail(&self, turn: &mut Turn) -> Outcome<()> {
         if self.is_detached() {
-            return Ok(changed);
+            return Ok(());
         }
         let vault = &self.site.vault;
         let known = self.entries();
@@ -171,7 +167,7 @@ impl Log {
             let names: Vec<String> = (first..first + count).map(|number| self.entry_name(number)).collect();
             let found = try_join_all(names.iter().map(|name| vault.get(name))).await?;
             for bytes in found.into_iter().map_while(|bytes| bytes) {
-                changed.extend(self.apply(&bytes, turn).await?);
+                self.apply(&bytes, turn).await?;
             }
             if self.entries() < first + count {
                 break;
@@ -180,7 +176,7 @@ impl Log {
         self.save(turn)?;
         self.check_whole(head, known).await?;
         turn.read_at = Some(Instant::now());
-        Ok(changed)
+        Ok(())
     }
 
     /// Checks the entries that were read against the store's `head`, and against those that were `known` before.
@@ -203,7 +199,7 @@ impl Log {
     }
 
     /// Adds the next entry to this machine's copy.
-    async fn apply(&self, bytes: &[u8], turn: &mut Turn) -> Outcome<Changed> {
+    async fn apply(&self, bytes: &[u8], turn: &mut Turn) -> Outcome<()> {
         let vault = &self.site.vault;
         let name = self.entry_name(self.entries());
         let Some(entry) = Entry::decode(bytes) else {
@@ -233,10 +229,11 @@ impl Log {
         }
         position.entries += 1;
         position.last = Some(Digest::of(bytes));
-        let changed: Changed =
-            notes.into_iter().filter_map(|(name, value)| position.set(name, value)).collect();
-        turn.has_unsaved_notes |= !changed.is_empty();
-        Ok(changed)
+        turn.has_unsaved_notes |= !notes.is_empty();
+        for (name, value) in notes {
+            position.set(name, value);
+        }
+        Ok(())
     }
 
     fn keep_file(&self, name: &str, content: &[u8]) -> Outcome<()> {
@@ -263,10 +260,11 @@ impl Log {
 
     /// Appends one entry. It waits a little for a store that is down.
     async fn add(&self, items: Vec<Item>, takes_over: bool) -> Outcome<()> {
+        let seen = self.notes_of(&items);
         let mut turn = self.turn.lock().await;
         let give_up_at = Instant::now() + PATIENCE;
         loop {
-            match self.try_add(&items, takes_over, &mut turn).await {
+            match self.try_add(&items, &seen, takes_over, &mut turn).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => turn.read_at = None,
                 Err(error) if error.fault() == Some(StoreFault::Down) && armed(Mutant::StoreDownIgnored) => {
@@ -282,12 +280,12 @@ impl Log {
         }
     }
 
-    /// Returns false if another writer has taken the number.
-    async fn try_add(&self, items: &[Item], takes_over: bool, turn: &mut Turn) -> Outcome<bool> {
+    /// Returns false if another writer has taken the number. `seen` has the items' notes as the caller knew them.
+    async fn try_add(&self, items: &[Item], seen: &[Option<Base64>], takes_over: bool, turn: &mut Turn) -> Outcome<bool> {
         if turn.read_at.is_none_or(|at| at.elapsed() > READ_LASTS) {
-            let changed = self.read_tail(turn).await?;
-            self.check_uncontended(items, &changed)?;
+            self.read_tail(turn).await?;
         }
+        self.check_uncontended(items, seen)?;
         match self.check_owner() {
             Err(error) if takes_over && error.fault() == Some(StoreFault::NotOwned) => {}
             Ok(()) if takes_over => return Ok(true),
@@ -313,11 +311,16 @@ impl Log {
         Ok(true)
     }
 
-    /// Refuses to replace a note that another writer has just given another value.
-    fn check_uncontended(&self, items: &[Item], changed: &Changed) -> Outcome<()> {
+    fn notes_of(&self, items: &[Item]) -> Vec<Option<Base64>> {
         let position = self.position.lock();
-        for item in items.iter().filter(|item| changed.contains(&item.name)) {
-            let is_same = match (item.kind, &item.content, position.notes.get(&item.name)) {
+        items.iter().map(|item| position.notes.get(&item.name).cloned()).collect()
+    }
+
+    /// Refuses to replace a note that another writer has just given another value.
+    fn check_uncontended(&self, items: &[Item], seen: &[Option<Base64>]) -> Outcome<()> {
+        for ((item, seen), current) in items.iter().zip(seen).zip(self.notes_of(items)) {
+            let is_same = match (item.kind, &item.content, &current) {
+                _ if current == *seen => true,
                 (Kind::Note, Content::Inline(ours), Some(theirs)) => *ours == theirs.0,
                 (Kind::Removal, _, None) => true,
                 _ => false,
@@ -355,7 +358,7 @@ impl RecordLog for Log {
 
     async fn refresh(&self) -> Outcome<()> {
         let mut turn = self.turn.lock().await;
-        self.read_tail(&mut turn).await.map(drop)
+        self.read_tail(&mut turn).await
     }
 
     async fn append(&self, changes: Vec<Change>) -> Outcome<()> {

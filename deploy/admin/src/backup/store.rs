@@ -108,10 +108,6 @@ impl Store {
         &self.site.vault.url
     }
 
-    pub fn key(&self) -> &StoreKey {
-        &self.site.vault.key
-    }
-
     /// Returns the disk of this machine's copy.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.site.disk
@@ -366,15 +362,23 @@ impl Store {
         Ok(self.listed(DIRECTORY)?.into_values().next())
     }
 
-    /// Stores the packed directory of the cluster, so that only the recovery key opens it.
-    pub async fn set_directory(&self, packed: &[u8], settings: Digest, saved_ms: UnixMs) -> Result<()> {
+    /// Stores the packed directory of the cluster, sealed with a key that treasurers lack.
+    pub async fn set_directory(
+        &self,
+        key: &StoreKey,
+        packed: &[u8],
+        settings: Digest,
+        saved_ms: UnixMs,
+    ) -> Result<()> {
         self.check_owner()?;
-        let blob = self.site.vault.put_bytes(DIRECTORY, &self.key().seal_for_recovery(packed)?).await?;
+        let blob = self.site.vault.put_bytes(DIRECTORY, &key.seal(DIRECTORY, packed.to_vec())).await?;
         self.set(DIRECTORY, &StoredDirectory { saved_ms, settings, blob }).await
     }
 
-    /// Returns the cluster's directory as it is sealed for the recovery key.
-    pub async fn fetch_directory(&self, stored: &StoredDirectory) -> Result<Vec<u8>> {
-        Ok(self.site.vault.get_bytes(&stored.blob).await?)
+    /// Returns the packed directory of the cluster. `Unverified` unless it was sealed with this key.
+    pub async fn fetch_directory(&self, key: &StoreKey, stored: &StoredDirectory) -> Result<Vec<u8>> {
+        let sealed = self.site.vault.get_bytes(&stored.blob).await?;
+        let fault = "the cluster's directory in the backup store was not saved with the operators' key";
+        key.open(DIRECTORY, &sealed).context(ErrorKind::Unverified, fault)
     }
 }

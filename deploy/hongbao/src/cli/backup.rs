@@ -8,6 +8,7 @@ mod source;
 
 use std::path::PathBuf;
 
+use admin::backup::Store;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::{Args, Subcommand};
@@ -98,9 +99,9 @@ async fn init(args: InitArgs, format: Format) -> Result<()> {
     let cluster = dir.cluster()?;
     let named = args.url.as_deref().map(|url| args.bucket.settings(url)).transpose()?;
     let backup = match (named, &cluster.backup) {
-        (Some(named), Some(own)) if named.url != own.url => {
+        (Some(named), Some(own)) if named.url != own.url || named.endpoint != own.endpoint => {
             let message = format!(
-                "the cluster has the store {}: to move it, stop the treasury, copy its objects, and edit backup.url in \
+                "the cluster has the store {}: to move it, stop the treasury, copy its objects, and edit [backup] in \
                  cluster.toml",
                 own.url
             );
@@ -150,8 +151,13 @@ fn show_prepared(prepared: &Prepared) -> String {
         lines.push(
             "  Restart the nodes with the new cluster.toml, which `hongbao cluster bundle` packs.".to_owned(),
         );
-        lines.push("  Give each treasurer cluster.toml and the new keys in secrets/.".to_owned());
-        lines.push("  Start the treasury on finance's machine: `hongbao treasury serve`".to_owned());
+        lines.push(
+            "  Give each treasurer cluster.toml, secrets/backup.key and, for a bucket, secrets/bucket.key."
+                .to_owned(),
+        );
+        lines.push(
+            "  Unpack treasury.tar on finance's machine, and start the unit hongbao-treasury.".to_owned(),
+        );
         lines.push(
             "  Hand over each event that the cluster still has: `hongbao backup save --build DIR`".to_owned(),
         );
@@ -193,6 +199,20 @@ async fn save(args: SaveArgs, format: Format) -> Result<()> {
         let directory = if dir.is_some() { ", and the cluster's directory" } else { "" };
         format!("{} has snapshot {} of {} bytes{directory}", store.url(), snapshot.number, grouped(bytes))
     })
+}
+
+/// Saves the cluster's directory, if the cluster has a store. A failure is a warning.
+pub(super) async fn save_directory(dir: &ClusterDir) {
+    let saved = async {
+        let cluster = dir.cluster()?;
+        let Some(backup) = &cluster.backup else { return Ok(()) };
+        directory::save(dir, &Store::open(&cluster, backup)?, SystemClock::new().now()).await
+    };
+    if let Err(error) = Box::pin(saved).await {
+        eprintln!(
+            "hongbao: warning: the backup store lacks these files, so run `hongbao backup save` later: {error}"
+        );
+    }
 }
 
 async fn hand_over(connected: &Connected, dirs: &[PathBuf]) -> Result<()> {

@@ -207,7 +207,15 @@ pub(super) fn parse_machine(text: &str) -> Result<Machine, String> {
     Ok(Machine { id, host: host.to_owned(), roles: roles.map_err(|error| error.to_string())? })
 }
 
-pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
+pub(super) async fn run(command: ClusterCommand, format: Format) -> Result<()> {
+    // Changed settings and certificates reach the nodes only through their bundles.
+    if let ClusterCommand::Bundle { dir, dry_run: false } = &command {
+        super::backup::save_directory(&ClusterDir::load(dir)?).await;
+    }
+    write(command, format)
+}
+
+fn write(command: ClusterCommand, format: Format) -> Result<()> {
     let made = match command {
         ClusterCommand::Init {
             dir,

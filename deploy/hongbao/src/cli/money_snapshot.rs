@@ -1,5 +1,5 @@
 //! `hongbao money snapshot save|verify|restore`: saves all groups of a running cluster in one file, and
-//! creates a new cluster from it (docs/operating/backup.md).
+//! creates a new cluster from it (docs/operating/snapshots.md).
 //!
 //! Invariants: those of `snapshot.rs` hold. Also, a restored event issues nothing until somebody resumes it.
 

@@ -18,11 +18,9 @@ use world::disk::{Disk, PartialDir, RealDisk, sync_dir};
 
 use super::events::RestoredEvent;
 use crate::directory::write_file;
-use crate::setup::RECOVERY_KEY_FILE;
+use crate::setup::{BUCKET_CA_FILE, RECOVERY_KEY_FILE};
 
 const BUILDS: &str = "builds";
-const BUCKET_CA_FILE: &str = "secrets/bucket-ca.crt";
-const DEV_CLUSTER: &str = "dev";
 
 pub(super) fn begin(dir: &Path) -> Result<PartialDir> {
     let in_the_way = || {
@@ -30,8 +28,13 @@ pub(super) fn begin(dir: &Path) -> Result<PartialDir> {
         OpError::new(ErrorKind::Conflict, message)
     };
     if dir.is_dir() {
-        // It fails if anything is in it.
-        fs::remove_dir(dir).map_err(|_| in_the_way())?;
+        fs::remove_dir(dir).map_err(|error| match error.kind() {
+            io::ErrorKind::DirectoryNotEmpty => in_the_way(),
+            _ => OpError::new(
+                ErrorKind::Invalid,
+                format!("{}: {error}; name a new directory in it", dir.display()),
+            ),
+        })?;
     }
     let dir = std::path::absolute(dir).context(ErrorKind::Invalid, dir.display())?;
     PartialDir::create(&dir).map_err(|error| match error.kind() {
@@ -48,7 +51,7 @@ pub(super) fn describe(
     recovery_key: &RecoveryKey,
     bucket_keys: Option<&str>,
 ) -> Result<Cluster> {
-    let is_dev = cluster.name == DEV_CLUSTER;
+    let is_dev = cluster.is_dev();
     let mut backup = Backup {
         endpoint: source.endpoint.clone(),
         region: source.region.clone(),

@@ -23,7 +23,7 @@ use futures_util::future::LocalBoxFuture;
 use payment::restored;
 use ticket::control::{EventRecord, EventState};
 use ticket::id::BuildId;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use world::backoff::Backoff;
 
 use super::{LOOK_EVERY, READ_STORE_EVERY, Shared};
@@ -125,6 +125,7 @@ impl<'a> Attendant<'a> {
         }
         let queue = Arc::new(clients::queue(&connected.cluster, &connected.net, None)?);
         let treasury = Treasury::new(Arc::clone(kv), queue, &build, clock);
+        let started = Instant::now();
         if !build.is_followed_by_treasury() {
             tokio::select! {
                 biased;
@@ -133,6 +134,7 @@ impl<'a> Attendant<'a> {
             }
         } else if let Err(error) = self.follow(connected, &treasury).await {
             self.note(Some(&error));
+            self.backoff.reset_if_stable(started.elapsed());
             let pause = self.backoff.next_pause();
             if let Ok(recorded) = timeout(pause, treasury.record_opens(connected)).await {
                 recorded?;

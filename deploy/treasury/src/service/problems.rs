@@ -43,6 +43,10 @@ impl Problems {
         self.0.lock().clear();
     }
 
+    pub fn lasts(&self, task: &str) -> bool {
+        self.0.lock().get(task).is_some_and(|problem| problem.since.elapsed() >= REPORTED_AFTER)
+    }
+
     pub fn lasting(&self) -> Vec<String> {
         let problems = self.0.lock();
         let lasting = problems.values().filter(|problem| problem.since.elapsed() >= REPORTED_AFTER);

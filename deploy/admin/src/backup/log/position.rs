@@ -39,15 +39,11 @@ impl Position {
         saved.map_err(|error| LogError::Unwritable { path, why: error.to_string() })
     }
 
-    /// Sets or removes a note. Returns its name if that has changed it.
-    pub fn set(&mut self, name: String, value: Option<Vec<u8>>) -> Option<String> {
-        if self.notes.get(&name).map(|note| &note.0) == value.as_ref() {
-            return None;
-        }
+    /// Sets or removes a note.
+    pub fn set(&mut self, name: String, value: Option<Vec<u8>>) {
         match value {
-            Some(bytes) => self.notes.insert(name.clone(), Base64(bytes)),
+            Some(bytes) => self.notes.insert(name, Base64(bytes)),
             None => self.notes.remove(&name),
         };
-        Some(name)
     }
 }

@@ -160,12 +160,15 @@ fn describe(event: &RestoredEvent) -> String {
 
 fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
     let dir = quoted(&restored.dir);
-    let mut steps = vec![match cluster.name.as_str() {
-        "dev" => format!("Start it: `hongbao dev up --dir {dir}`"),
-        _ => format!(
-            "Pack the nodes and the treasury with `hongbao cluster bundle --dir {dir}`, and start them on their machines."
-        ),
-    }];
+    let mut steps = match cluster.is_dev() {
+        true => vec![format!("Start it: `hongbao dev up --dir {dir}`")],
+        false => vec![
+            format!("Issue certificates for the new machines: `hongbao tls issue --dir {dir}`"),
+            format!("Pack the nodes, their data and the treasury: `hongbao cluster bundle --dir {dir}`"),
+            "Unpack those files on their machines as that command says, and start the nodes and the treasury.".to_owned(),
+            "Give each treasurer the new cluster.toml.".to_owned(),
+        ],
+    };
     for event in &restored.events {
         let Some(build) = event.dir.as_deref().map(quoted) else { continue };
         let account = event.account.as_ref();
