@@ -71,7 +71,7 @@ raise() {
   local build=$work/$1.build
   at=(--dir "$work/$1")
   "$program" plan build --budget "$work/budget.csv" --script "$work/script.toml" --scheme A --out "$build" >&2
-  $server "$program" dev up "${at[@]}" "${@:2}" -o json >"$work/up.json"
+  $server "$program" dev up --no-backup "${at[@]}" "${@:2}" -o json >"$work/up.json"
   pid=$(values pid "$work/up.json" | sed -n 1p)
   "$program" deploy keys "${at[@]}" --build "$build" >&2
   "$program" deploy push "${at[@]}" --build "$build" >&2

@@ -22,7 +22,7 @@ mod vault;
 
 pub use self::blob::Blob;
 pub use self::catalogue::{StoredBuild, StoredDirectory, StoredSnapshot, expired_snapshots};
-pub use self::entry::is_contained;
+pub use self::entry::{FORMAT, is_contained};
 pub use self::keys::{BucketKeys, RecoveryKey, StoreKey};
 pub use self::store::{Store, connect};
 pub use self::tree::{Base64, files_below};

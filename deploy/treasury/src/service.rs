@@ -176,9 +176,7 @@ impl Shared {
         let read = self.store.refresh().await;
         match self.store.check_owner() {
             Err(error) if error.fault() == Some(StoreFault::TakenOver) => return Err(error.into()),
-            owned => {
-                self.problems.note(READING, read.and(owned.map_err(OpError::from)).err().as_ref())
-            }
+            owned => self.problems.note(READING, read.and(owned.map_err(OpError::from)).err().as_ref()),
         }
         Ok(())
     }

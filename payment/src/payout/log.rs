@@ -29,8 +29,8 @@ use ticket::money::Fen;
 use ticket::user::Login;
 use world::disk::Disk;
 
-pub use self::opens::OpenLog;
-pub use self::sweeps::SweptReviews;
+pub use self::opens::{FORMAT as OPENS_FORMAT, OpenLog};
+pub use self::sweeps::{FORMAT as SWEEPS_FORMAT, SweptReviews};
 use super::purse::hold::Review;
 use super::purse::{Purse, Release};
 pub use crate::records::LogError;

@@ -15,7 +15,8 @@ use ticket::digest::Digest;
 
 use super::blob::Blob;
 
-const FORMAT: u32 = 1;
+/// The format of a backup store.
+pub const FORMAT: u32 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -281,7 +281,13 @@ impl Log {
     }
 
     /// Returns false if another writer has taken the number. `seen` has the items' notes as the caller knew them.
-    async fn try_add(&self, items: &[Item], seen: &[Option<Base64>], takes_over: bool, turn: &mut Turn) -> Outcome<bool> {
+    async fn try_add(
+        &self,
+        items: &[Item],
+        seen: &[Option<Base64>],
+        takes_over: bool,
+        turn: &mut Turn,
+    ) -> Outcome<bool> {
         if turn.read_at.is_none_or(|at| at.elapsed() > READ_LASTS) {
             self.read_tail(turn).await?;
         }

@@ -21,7 +21,8 @@ use crate::records::Change;
 use crate::row::Row;
 
 pub(super) const SUFFIX: &str = ".hbo";
-const FORMAT: u8 = 1;
+/// The format of a file of opens.
+pub const FORMAT: u8 = 1;
 const ROWS_PER_FILE: usize = 50_000;
 const CHUNKS_PER_FILE: usize = 256;
 

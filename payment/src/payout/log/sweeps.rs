@@ -16,7 +16,8 @@ use crate::payout::id::PurseId;
 use crate::payout::purse::hold::Review;
 
 pub(super) const SUFFIX: &str = ".hbr";
-const FORMAT: u8 = 1;
+/// The format of a file of swept holds.
+pub const FORMAT: u8 = 1;
 const PURSES_PER_FILE: usize = 10_000;
 
 /// One decision about the users of some purses.
