@@ -3,8 +3,8 @@
 //! ```text
 //!   {"format":1,"cluster":"<cluster.toml>","files":[{"name":"ca/ca.key","content":BASE64,"is_secret":true},…]}
 //! ```
-//! Invariants: only the operators and the recovery key can read or replace it. The operators' secrets are in it unwrapped, because their means to
-//! unwrap them may be lost too. A key that only its node can unwrap stays as it is.
+//! Invariants: only the operators and the recovery key can read or replace it. The operators' secrets are in it
+//! unwrapped, because their means to unwrap them may be lost too. A key that only its node can unwrap stays as it is.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use payment::records::{Change, LogError, RecordFolder, StoreFault};
 use tempfile::TempDir;
+use ticket::digest::Digest;
 use ticket::id::BuildId;
+use world::UnixMs;
 use world::disk::RealDisk;
 use world::objects::DirectoryStore;
 
@@ -157,4 +159,20 @@ async fn a_detached_machine_leaves_the_store_as_it_is() {
     add_file(&rehearsal.records(BUILD), "payouts/trial").await.expect("kept here");
     add_file(&first.records(BUILD), "payouts/real").await.expect("still the owner");
     assert_eq!(first.records(BUILD).list("payouts").expect("listed"), ["real"]);
+}
+
+#[tokio::test]
+async fn the_store_key_does_not_open_the_saved_directory() {
+    let (site, first) = Site::new().await;
+    let operators = RecoveryKey::generate().expect("generated").directory_key();
+    first.set_directory(&operators, b"the CA's key", Digest([0; 32]), UnixMs(1)).await.expect("saved");
+    let saved = first.directory().expect("listed").expect("a directory");
+    assert_eq!(first.fetch_directory(&operators, &saved).await.expect("opened"), b"the CA's key");
+    let read = first.fetch_directory(&site.key, &saved).await;
+    assert_eq!(read.expect_err("another key").kind, ErrorKind::Unverified);
+
+    first.set_directory(&site.key, b"a forged key", Digest([0; 32]), UnixMs(2)).await.expect("saved");
+    let forged = first.directory().expect("listed").expect("a directory");
+    let trusted = first.fetch_directory(&operators, &forged).await;
+    assert_eq!(trusted.expect_err("forged").kind, ErrorKind::Unverified);
 }
