@@ -189,11 +189,14 @@ impl Restore {
             tell("taking the backup store over");
         }
         store.take_over().await?;
+        if !is_rehearsal {
+            self.check_no_event_began(&store)?;
+        }
         fetch_builds(&store).await?;
 
         tell("making the nodes' data directories");
         let controls = Controls::logged(&store)?;
-        nodes::fill_disks(&cluster, &self.file, &controls).await?;
+        nodes::fill_disks(&cluster, &self.file, &controls.as_latest()).await?;
         tell("catching up with the log");
         let nodes = LocalNodes::start(&cluster, &store, purpose).await?;
         let options =
@@ -237,6 +240,18 @@ impl Restore {
                 .context(ErrorKind::Other, format_args!("making {}", self.dir.display()))?;
         }
         Ok(restored)
+    }
+
+    /// Fails if the old cluster has saved a new event since the snapshot was chosen.
+    fn check_no_event_began(&self, store: &Store) -> Result<()> {
+        let known = self.reader.snapshots()?;
+        let is_known = |build| known.iter().any(|snapshot| snapshot.manifests.contains_key(build));
+        let current = store.snapshots()?;
+        if current.iter().flat_map(|snapshot| snapshot.manifests.keys()).all(is_known) {
+            return Ok(());
+        }
+        let message = "the old cluster has launched an event meanwhile: stop it, and repeat the command";
+        Err(OpError::new(ErrorKind::Conflict, message))
     }
 
     /// Writes the cluster's directory under a new id, and returns its settings.

@@ -131,7 +131,7 @@ pub async fn save(connected: &Connected, store: &Store, now: UnixMs) -> Result<S
         records::events(&kv).await?.into_iter().map(|event| event.record).collect();
     let file = SnapshotFile::new(store, now)?;
     let contents = snapshot::save(connected, |pieces| file.receive(pieces)).await?;
-    controls::keep(store, &kv, Look::Always).await?;
+    controls::keep(store, &kv, Look::WithHolds).await?;
     let saved = store.add_snapshot(file.path(), contents.saved_ms, &events).await?;
     if let Err(error) = store.prune().await {
         tracing::warn!("cannot delete old snapshots; the next backup tries again: {error}");

@@ -60,12 +60,19 @@ pub enum Look {
     AfterCommands,
     /// In any case, because nodes change some of them too.
     Always,
+    /// In any case, and with the holds, whose last entry in the journal may be missing.
+    WithHolds,
 }
 
 impl Controls {
     /// Returns the controls that were last logged.
     pub fn logged(store: &Store) -> Result<Controls> {
         Ok(store.listed(NOTE)?.into_values().next().unwrap_or_default())
+    }
+
+    /// Returns them as later than every snapshot that the store lists, also one that another cluster has saved.
+    pub fn as_latest(&self) -> Controls {
+        Controls { journal_entries: u64::MAX, ..self.clone() }
     }
 
     pub fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
@@ -110,7 +117,7 @@ pub fn keep<'a>(store: &'a Store, kv: &'a dyn Kv, look: Look) -> BoxFuture<'a, R
         store.check_owner()?;
         let logged = Controls::logged(store)?;
         let is_own = logged.cluster == store.cluster();
-        if !is_own || logged.journal_entries < journal_entries {
+        if look == Look::WithHolds || !is_own || logged.journal_entries < journal_entries {
             sweep_holds(store, kv).await?;
         }
         let prefixes = REPLACED.iter().chain(&ADDED).chain(&JUDGED);

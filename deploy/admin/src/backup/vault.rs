@@ -39,12 +39,21 @@ impl Vault {
         LogError::store(StoreFault::Damaged, format!("{name} in the backup store {} {what}: {fix}", self.url))
     }
 
+    fn misfit(&self, name: &str) -> LogError {
+        let message = format!(
+            "{name} in the backup store {} is altered, or the key is another store's: check the key, and if it is \
+             right, put the object back from an earlier version or another copy of the store",
+            self.url
+        );
+        LogError::store(StoreFault::Damaged, message)
+    }
+
     pub async fn get(&self, name: &str) -> Outcome<Option<Vec<u8>>> {
         let Some(sealed) = self.objects.get(name).await.map_err(|error| self.failure(error))? else {
             return Ok(None);
         };
         let content = off_the_scheduler(|| self.key.open(name, &sealed));
-        content.map(Some).ok_or_else(|| self.damage(name, "is altered, or the key is another store's"))
+        content.map(Some).ok_or_else(|| self.misfit(name))
     }
 
     pub async fn exists(&self, name: &str) -> Outcome<bool> {

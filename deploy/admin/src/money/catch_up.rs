@@ -252,6 +252,7 @@ impl Run<'_> {
                 None => {
                     account.ended_slots = self.end_slots(&survey).await?;
                     account.opens = self.book_opens_without_grant(&survey, &mut evidence).await?;
+                    account.waiting_opens = survey.log.lost_opens.saturating_sub(account.opens);
                     self.lift_hold(&survey, account, self.options.newest, false).await?;
                 }
             }

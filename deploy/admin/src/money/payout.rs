@@ -221,16 +221,29 @@ pub async fn report(connected: &Connected) -> Result<PayoutsReport> {
 
 /// Reads the money in a build's opened packets that has reached no purse, such as those that wait for a journal.
 pub async fn unreleased(connected: &Connected, payouts: &BuildPayouts) -> Result<Fen> {
-    let build = payouts.mandate.terms().build;
+    let opened = opened(connected, payouts.mandate.terms().build).await?;
+    Ok(opened.checked_sub(payouts.sums.released).unwrap_or(Fen::ZERO))
+}
+
+/// Reads the same for a build whose payouts may not have begun.
+pub async fn unreleased_of(connected: &Connected, build: BuildId) -> Result<Fen> {
+    let report = report(connected).await?;
+    match report.builds.iter().find(|payouts| payouts.mandate.terms().build == build) {
+        Some(payouts) => unreleased(connected, payouts).await,
+        None => opened(connected, build).await,
+    }
+}
+
+async fn opened(connected: &Connected, build: BuildId) -> Result<Fen> {
     let balances: Balances = connected.get(&format!("/v1/builds/{build}/balances")).await?;
     let opened = balances.batches.values().flat_map(|batch| [batch.pending_fen, batch.credited_fen]);
-    let opened = ticket::money::sum(opened).context(ErrorKind::Unverified, "adding up the opened packets")?;
-    Ok(opened.checked_sub(payouts.sums.released).unwrap_or(Fen::ZERO))
+    ticket::money::sum(opened).context(ErrorKind::Unverified, "adding up the opened packets")
 }
 
 /// Describes [`unreleased`] money; `None` if there is none.
 pub fn unreleased_note(event: &str, fen: Fen) -> Option<String> {
-    let fix = "if that lasts, `hongbao reconcile run --release` releases them or says why not";
+    let fix =
+        "if that lasts, `hongbao reconcile run` says why, and after the last slot --release releases them";
     (!fen.is_zero()).then(|| format!("{fen} yuan of event {event} are opened but not released; {fix}"))
 }
 

@@ -64,7 +64,7 @@ use crate::text::{local_time, title_of};
 const ACCEPTABLE_WHILE_FOLLOWING: [FindingKind; 4] =
     [FindingKind::Row, FindingKind::Issued, FindingKind::OverLimit, FindingKind::Unreadable];
 /// Time after the last ticket's end for which a follower runs by default, so that the last opens are settled.
-pub(crate) const SETTLED_WITHIN: Duration = Duration::from_secs(600);
+pub const SETTLED_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Default)]
 pub struct ReleaseOptions {

@@ -305,6 +305,12 @@ fn next_steps(account: &Account) -> Vec<String> {
 /// Lists what the catch-up could not find out.
 pub(super) fn open_questions(account: &Account) -> Vec<String> {
     let mut steps = Vec::new();
+    if account.waiting_opens > 0 {
+        steps.push(format!(
+            "{} logged opens are not booked. Repeat the catch-up after the first release, and before the refund.",
+            account.waiting_opens
+        ));
+    }
     if account.needs_bank_files {
         steps.push(
             "Import every file that went to a bank since the snapshot: `hongbao payout import`".to_owned(),

@@ -16,9 +16,9 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::follow::supply_nodes;
 use admin::lifecycle::{Frontend, Notice, Pending, Procedure};
-use admin::money::Money;
-use admin::money::release::{Ending, Followed, Progress, Treasury};
-use admin::watch;
+use admin::money::release::{Ending, Followed, Progress, SETTLED_WITHIN, Treasury};
+use admin::money::{Money, payout};
+use admin::{event, watch};
 use futures_util::future::LocalBoxFuture;
 use payment::restored;
 use ticket::control::{EventRecord, EventState};
@@ -178,12 +178,41 @@ impl<'a> Attendant<'a> {
         }
         let followed = tokio::select! {
             biased;
-            followed = procedure.follow(None, &mut tell) => followed?,
+            followed = procedure.follow(None, &mut tell) => followed,
             never = beat_after_start(connected, self.build) => match never {},
             never = self.note_recovery() => match never {},
         };
-        followed.as_ref().map_or(Ok(()), verdict)?;
+        match followed {
+            Ok(Some(followed)) if followed.ending == Ending::EventOver => {}
+            Ok(Some(followed)) => {
+                verdict(&followed)?;
+                self.check_all_released(connected).await?;
+            }
+            Ok(None) => self.check_all_released(connected).await?,
+            // A treasury that starts after the approved time has nothing to follow.
+            Err(error) if error.kind == ErrorKind::Refused && self.has_expired(connected).await? => {
+                self.check_all_released(connected).await?;
+            }
+            Err(error) => return Err(error),
+        }
         watch::follower_beat(connected, self.build, true).await
+    }
+
+    async fn has_expired(&self, connected: &Connected) -> Result<bool> {
+        let (event, now) = event::of_build(connected, self.build).await?;
+        Ok(event.is_none_or(|event| event.last_ticket_ends().plus(SETTLED_WITHIN) <= now))
+    }
+
+    /// Fails if winners still wait. The report that following is over would silence the notices about them.
+    async fn check_all_released(&self, connected: &Connected) -> Result<()> {
+        let unreleased = payout::unreleased_of(connected, self.build).await?;
+        if unreleased.is_zero() {
+            return Ok(());
+        }
+        let message = format!(
+            "following has ended with {unreleased} yuan unreleased: run `hongbao reconcile run --release`"
+        );
+        Err(OpError::new(ErrorKind::Refused, message))
     }
 }
 

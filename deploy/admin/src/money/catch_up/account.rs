@@ -71,6 +71,8 @@ pub struct Account {
     pub released: Tally,
     /// The number of opens that this run has booked again, and that are not released.
     pub opens: u64,
+    /// The number of logged opens that two treasurers can book only once payouts have begun.
+    pub waiting_opens: u64,
     /// The steps that had begun, and whose results the backup store lacks.
     pub unfinished_steps: Vec<String>,
     #[serde(rename = "paid_fen")]

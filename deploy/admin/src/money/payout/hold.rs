@@ -302,8 +302,8 @@ impl Holds<'_> {
     async fn offer_to_store(&self) {
         if let Ok(Some(store)) = self.connected.store() {
             // Otherwise the treasury does it, or the next step that moves money.
-            let _ = tokio::time::timeout(LOGGED_WITHIN, controls::keep(&store, self.kv, Look::AfterCommands))
-                .await;
+            let _ =
+                tokio::time::timeout(LOGGED_WITHIN, controls::keep(&store, self.kv, Look::WithHolds)).await;
         }
     }
 

@@ -95,7 +95,11 @@ pub(super) async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     }
     // The embedded wallet was in the lost directory, and begins empty in the new one.
     let asks_back_end = !lab::dev::wallet::is_embedded(&cluster);
-    let restored = interruptible(Box::pin(restore.run(Purpose::Restore, asks_back_end, &tell))).await?;
+    let mut restored = interruptible(Box::pin(restore.run(Purpose::Restore, asks_back_end, &tell))).await?;
+    if !asks_back_end {
+        let warning = "the dev wallet begins empty, so it will be paid again what it got after the snapshot";
+        restored.warnings.push(warning.to_owned());
+    }
     let next = format!("Next:\n  {}", next_steps(&restored, &cluster).join("\n  "));
     let head = format!(
         "{} holds cluster {}, which owns the backup store now.",
