@@ -40,7 +40,7 @@ pub const REFUSED: i32 = 7;
 pub const UNVERIFIED: i32 = 8;
 
 /// The length of a recovery key in hexadecimal.
-const KEY_DIGITS: usize = 192;
+const KEY_DIGITS: usize = 64;
 const LATE_ORDER: &str = "2,2,Birch Tea,ESC-2,logo,3000,9000.00,0.50,8.00,lucky,,2016-01-26\n";
 const PACKETS_PER_USER: u32 = 3;
 /// Time between `slot move` and the slot's start.
@@ -282,7 +282,7 @@ impl Company {
 
     /// Returns a figure of `payout status`.
     pub fn payouts(&self, figure: &str) -> Value {
-        self.json("payout status")["builds"][0][figure].take()
+        self.json("payout status")["builds"][0][figure].clone()
     }
 
     pub fn await_payouts(&self, figure: &str, fen: u64) {
