@@ -17,7 +17,7 @@ fn a_new_store_takes_over_the_log_of_an_existing_build_directory() {
     let with_own_log = files_in(&build);
 
     company.cluster.run("dev down").expect(0);
-    company.types("backup init file://HOME/store").says(0, &["recovery.key", "backup save --build"]);
+    company.types("backup init file://HOME/store").says(0, &["recovery.key", "backup save"]);
     company.put_key_into_safe();
     company.cluster.up_again();
     company.types("backup save --build BUILD --dry-run").says(0, &["would save to"]);
