@@ -143,7 +143,8 @@ mod tests {
     #[tokio::test]
     async fn a_restarted_writer_logs_only_the_opens_that_are_new() {
         let test = TestBuild::new();
-        let rows = [1, 2].map(|index| Row::of(&test.opening(index, 1), RowState::Pending));
+        let rows =
+            [(1, 1), (2, 2)].map(|(user, packet)| Row::of(&test.opening(user, packet), RowState::Pending));
         let log = PayoutLog::new(Arc::new(RealDisk), test.dir.path());
         for count in [1, 2] {
             let mut opens = OpenLog::open(log.clone()).expect("read");
@@ -152,7 +153,7 @@ mod tests {
         }
         let mut logged: Vec<Row> =
             log.opens().expect("listed").flat_map(|rows| rows.expect("read")).collect();
-        logged.sort_by_key(|row| (row.file, row.index));
+        logged.sort_by_key(|row| row.user);
         assert_eq!(logged, rows);
     }
 }
