@@ -220,7 +220,7 @@ fn preset_of_backups(mutant: Mutant) -> Preset {
         M::LogEntryOverwritten => &[Stored, WinHalf, Snapshot, Restore],
         M::OpensNotReplayed => &[Stored, Snapshot, Win, RestoreOldest],
         // A store's controls close the event too, which hides the mutant.
-        M::RefundedEventReopens => &[Win, Release, Snapshot, Finish, Restore, CatchUp],
+        M::RefundedEventReopens => &[WinHalf, KeepTickets, Release, Snapshot, Finish, Restore, CatchUp],
         M::ReleaseWithoutSnapshot => &[Stored, WinHalf, LoseLaunch],
         M::HoldsNotLogged => &[Stored, Snapshot, HoldKeyless, RestoreOldest, Win, Release],
         other => unreachable!("mutant {other} has no preset"),

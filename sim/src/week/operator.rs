@@ -147,7 +147,18 @@ fn is_taken_at_once(step: Step) -> bool {
     use Step::*;
     matches!(
         step,
-        Win | WinHalf | Reopen | Day | Release | Resume | Export | Lapse | CatchUp | ZoneBack | Hold | Unhold
+        Win | WinHalf
+            | KeepTickets
+            | Reopen
+            | Day
+            | Release
+            | Resume
+            | Export
+            | Lapse
+            | CatchUp
+            | ZoneBack
+            | Hold
+            | Unhold
     )
 }
 
@@ -300,6 +311,7 @@ impl Operator {
             }
             Step::Win => self.win(users::ALL_RELEASED_PERCENT).boxed_local(),
             Step::WinHalf => self.win(users::HALF_PERCENT).boxed_local(),
+            Step::KeepTickets => self.keep_tickets().boxed_local(),
             Step::Reopen => self.reopen().boxed_local(),
             Step::Day => pass_days(1).boxed_local(),
             Step::Late => pass_days(LATE_DAYS).boxed_local(),

@@ -66,6 +66,8 @@ pub enum Step {
     Win,
     /// Users win in the middle of a slot.
     WinHalf,
+    /// Users win a ticket each, and do not open it.
+    KeepTickets,
     /// Half of the apps open their tickets again.
     Reopen,
     /// A day passes.
@@ -309,7 +311,7 @@ const ADVISED_STORED_EPISODES: &[(u32, &[Step])] = {
         (1, &[KillTreasury]),
         (1, &[BreakStore]),
         (1, &[FlakyStore]),
-        (1, &[HoldKeyless, WinHalf]),
+        (1, &[HoldKeyless, WinHalf, KeepTickets]),
     ]
 };
 

@@ -166,7 +166,7 @@ impl Operator {
             let event = &self.events[number];
             if event.finished_ms.is_some() && !event.has_lost_directory {
                 tokio::time::sleep(SEEN_WITHIN).await;
-                if self.opens_any_ticket(number).boxed_local().await {
+                if self.opens_new_packet(number).boxed_local().await {
                     return broken(format!("a ticket of event {number} was opened after its refund"));
                 }
                 self.shared.state.happened("refunded-tickets-void");

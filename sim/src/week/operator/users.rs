@@ -72,6 +72,28 @@ impl Operator {
         Ok((won > 0).then(|| format!("{won} packets of event {number}")))
     }
 
+    /// Lets every user win a ticket, if one is left, and not open it.
+    pub(super) async fn keep_tickets(&mut self) -> Done {
+        let Some(visit) = self.next_visit(ALL_RELEASED_PERCENT) else { return Ok(None) };
+        skip_to(visit).await;
+        let number = self.newest();
+        let apps = self.events[number].apps.iter();
+        self.events[number].apps = join_all(apps.map(|app| self.keep_ticket(app.clone()))).await;
+        Ok(Some(format!("tickets of event {number}")))
+    }
+
+    async fn keep_ticket(&self, mut app: App) -> App {
+        let (mut client, mut session) = self.log_in(&app);
+        for _ in 0..SHAKES {
+            if let Ok(Shaken::Packet(won)) = client.shake(&mut session).await {
+                app.tickets.push(won.ticket);
+                break;
+            }
+            tokio::time::sleep(SHAKE_EVERY).await;
+        }
+        App { history: session.history, ..app }
+    }
+
     /// Lets every user shake a few times, and returns their apps afterwards.
     pub(super) async fn shake_all(&self, number: usize) -> Vec<App> {
         join_all(self.events[number].apps.iter().map(|app| self.shake(number, app.clone()))).await
@@ -133,14 +155,17 @@ impl Operator {
         Ok((opened > 0).then(|| format!("{opened} packets")))
     }
 
-    /// Lets every app open its last ticket again. Returns true if any of these opens was acknowledged.
-    pub(super) async fn opens_any_ticket(&self, number: usize) -> bool {
+    /// Lets every app open its last ticket. Returns true if that opened a new packet: one that was opened in time is
+    /// rightly shown again.
+    pub(super) async fn opens_new_packet(&self, number: usize) -> bool {
         let open_last = async |app: &App| {
             let Some(ticket) = app.tickets.last() else { return false };
             let (mut client, mut session) = self.log_in(app);
             self.open(number, &mut client, &mut session, ticket).await
         };
-        join_all(self.events[number].apps.iter().map(open_last)).await.contains(&true)
+        let before = self.seen(number).told.len();
+        join_all(self.events[number].apps.iter().map(open_last)).await;
+        self.seen(number).told.len() > before
     }
 
     pub(super) fn trouble(&mut self, trouble: Trouble) -> Done {
