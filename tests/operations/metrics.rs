@@ -6,6 +6,7 @@ mod dashboard;
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::time::Duration;
 
 use replica::engine::rocks::{Memory, Mode, RocksEngine};
 use replica::engine::{Batch, Engine};
@@ -88,21 +89,29 @@ fn metrics_have_rules_and_a_page_follow_an_event_and_tell_failures_of_the_system
 #[test]
 fn idle_nodes_wait_for_changes_and_read_no_records() {
     const ANSWERS: f64 = 60.0;
+    const SHORT_PAUSE: Duration = Duration::from_secs(2);
     let cluster = DevCluster::up_without_payouts();
     let build = cluster.build("gala", &[]);
     for line in ["keys", "push", "activate --start-in 3600 --yes"] {
         cluster.types(&format!("deploy {line} --build BUILD"), &build).expect(0);
     }
-    let reads = |kind: &str| {
+    let reads_after = |pause: Duration| {
+        std::thread::sleep(pause);
         let pages = NODES.map(|node| metrics(&cluster, node));
-        total(&pages, &format!("hongbao_system_reads_total{{kind=\"{kind}\"}}"))
+        let reads = |kind: &str| total(&pages, &format!("hongbao_system_reads_total{{kind=\"{kind}\"}}"));
+        (reads("range"), reads("changes"))
     };
-    assert!(reads("range") > 0.0, "the activation has read records");
-    eventually("many requests for changes are answered between two reads of records", || {
-        let ranges = reads("range");
-        let changes = reads("changes");
-        eventually("the nodes keep asking", || (changes + ANSWERS <= reads("changes")).then_some(()));
-        (reads("range") == ranges).then_some(())
+    // A scrape itself reads records, for the notices. So a long pause is compared with a short one.
+    let mut long_pause = SHORT_PAUSE;
+    eventually("many more requests for changes bring no more reads of records", || {
+        long_pause += 2 * SHORT_PAUSE;
+        let (first_ranges, first_changes) = reads_after(SHORT_PAUSE);
+        assert!(first_ranges > 0.0, "the activation has read records");
+        let (second_ranges, second_changes) = reads_after(SHORT_PAUSE);
+        let (third_ranges, third_changes) = reads_after(long_pause);
+        let more_changes = (third_changes - second_changes) - (second_changes - first_changes);
+        let has_same_ranges = third_ranges - second_ranges == second_ranges - first_ranges;
+        (has_same_ranges && ANSWERS <= more_changes).then_some(())
     });
 }
 
