@@ -48,7 +48,7 @@ const YIELD_EVERY: Duration = Duration::from_secs(60);
 const READING: &str = "reading the store";
 const SAVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// What a treasury works with.
+/// The parts that a treasury works with.
 pub struct ServiceParts {
     /// A client with the treasury's certificate.
     pub connected: Connected,

@@ -1,4 +1,4 @@
-//! What the main log says about the store's contents, and which snapshots are kept. Pure.
+//! The main log's list of the store's contents, and the choice of snapshots to keep. Pure.
 //!
 //! ```text
 //!   builds/BUILD              an event's id and name

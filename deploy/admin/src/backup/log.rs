@@ -43,7 +43,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(300);
 /// Entries without notes after which the position is saved.
 const UNSAVED_MAX: u64 = 32;
 
-/// What the logs of one store share on this machine.
+/// The state that the logs of one store share on this machine.
 pub(super) struct Site {
     pub vault: Vault,
     pub disk: Arc<dyn Disk>,

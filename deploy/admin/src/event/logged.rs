@@ -35,7 +35,7 @@ const UNFINISHED_PREFIX: &str = "unfinished/";
 /// The note that lets the treasury follow the build.
 const FOLLOW: &str = "follow";
 const MANIFEST: &str = "manifest.json";
-/// What commands add to a directory that keeps its own records.
+/// The files that commands add to a directory that keeps its own records.
 const NOTES: [&str; 3] = ["begun", "payout.json", "switches.json"];
 const FOLDERS: [&str; 4] = ["bank-files", "journals", log::FOLDER, "spill"];
 const FILES_PER_WRITE: usize = 256;
