@@ -120,11 +120,13 @@ impl<'a> FollowLoop<'a> {
         Ok(Ending::Until)
     }
 
-    /// Runs a round, and logs the journals that it has read and the opens that wait for their delay.
+    /// Logs the new journals, runs a round, and logs the opens that wait for their delay.
     async fn round(&mut self) -> Result<Pace, FollowError> {
         let chunks = self.collector.take();
         self.opens.add_chunks(chunks.iter().copied());
         self.follower.add_chunks(chunks);
+        // Otherwise a restore could find a release without the journal that confirms it.
+        self.opens.flush().await.map_err(FollowError::Log)?;
         let round = self.follower.round().await;
         self.opens.add_rows(self.follower.take_unreleased());
         let flushed = self.opens.flush().await;
