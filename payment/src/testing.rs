@@ -123,8 +123,13 @@ impl Scene {
         let kv = self.kv.through(faults.clone());
         let queue = self.queue.through(faults);
         let event = self.test.event(EventState::Open);
-        let view =
-            EventView { event, limits: Arc::default(), confirmed: Duration::ZERO, awaits_deposits: false };
+        let view = EventView {
+            event,
+            limits: Arc::default(),
+            confirmed: Duration::ZERO,
+            awaits_deposits: false,
+            awaits_catch_up: false,
+        };
         let event = watch::channel(Some(Arc::new(view))).1;
         let keys = watch::channel(keys).1;
         let watches = EventWatches { event, keys };

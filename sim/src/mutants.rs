@@ -221,6 +221,7 @@ fn preset_of_backups(mutant: Mutant) -> Preset {
         M::OpensNotReplayed => &[Stored, Snapshot, Win, RestoreOldest],
         // A store's controls close the event too, which hides the mutant.
         M::RefundedEventReopens => &[WinHalf, KeepTickets, Release, Snapshot, Finish, Restore, CatchUp],
+        M::OpensBeforeCatchUp => &[WinHalf, KeepTickets, Release, Snapshot, Finish, Restore, Reopen],
         M::ReleaseWithoutSnapshot => &[Stored, WinHalf, LoseLaunch],
         M::HoldsNotLogged => &[Stored, Snapshot, HoldKeyless, RestoreOldest, Win, Release],
         other => unreachable!("mutant {other} has no preset"),

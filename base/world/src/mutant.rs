@@ -202,6 +202,8 @@ mutants! {
     OpensNotReplayed = "opens-not-replayed",
     /// Catching up lets users open the tickets of an event that was refunded.
     RefundedEventReopens = "refunded-event-reopens",
+    /// A restored cluster takes opens before it has caught up.
+    OpensBeforeCatchUp = "opens-before-catch-up",
     /// Money is released although no snapshot in the store has its event.
     ReleaseWithoutSnapshot = "release-without-snapshot",
     /// The backup store gets no holds from the cluster.

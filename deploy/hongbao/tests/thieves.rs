@@ -193,6 +193,7 @@ impl Event {
             limits: Arc::new(Limits::of(manifest)),
             confirmed: clock.uptime(),
             awaits_deposits: false,
+            awaits_catch_up: false,
         };
         let event = watch::Sender::new(Some(Arc::new(view)));
         let keys = watch::Sender::new(Arc::new(self.keys.with_list(keys)));

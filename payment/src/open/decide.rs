@@ -88,6 +88,8 @@ pub struct EventView {
     pub confirmed: Duration,
     /// True from a switch of the plan until its deposits are booked. Nothing is settled meanwhile.
     pub awaits_deposits: bool,
+    /// True from a restore until its catch-up. The lost cluster may have refunded the event.
+    pub awaits_catch_up: bool,
 }
 
 impl EventView {
@@ -117,7 +119,7 @@ impl EventView {
 }
 
 /// Returns the view if packets of `build` may be judged by it. Fails if it is stale or belongs to another
-/// build, or if operators have switched opens off.
+/// build, if operators have switched opens off, or if the event has to catch up.
 pub(super) fn current(
     view: Option<&EventView>,
     build: BuildId,
@@ -127,7 +129,7 @@ pub(super) fn current(
     let view = view.ok_or(Code::Unavailable)?;
     // A process that is cut off must not go on opening an event that was closed meanwhile.
     let stale = u128::from(stale_ms_max) < uptime.saturating_sub(view.confirmed).as_millis();
-    let opens = view.event.steering.rules.at(now).switches.opens;
+    let opens = view.event.steering.rules.at(now).switches.opens && !view.awaits_catch_up;
     if stale || view.event.build != build || !opens { Err(Code::Unavailable) } else { Ok(view) }
 }
 

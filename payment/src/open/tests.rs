@@ -49,7 +49,13 @@ impl Setting {
 
     fn view(&self, state: EventState) -> EventView {
         let limits = Arc::new(Limits::of(&self.test.manifest));
-        EventView { event: self.test.event(state), limits, confirmed: at(NOW).1, awaits_deposits: false }
+        EventView {
+            event: self.test.event(state),
+            limits,
+            confirmed: at(NOW).1,
+            awaits_deposits: false,
+            awaits_catch_up: false,
+        }
     }
 
     fn see(&self, view: EventView) {
@@ -173,6 +179,7 @@ async fn a_closed_unknown_stale_or_other_event_opens_nothing() {
         // A date that fell back does not make the view younger.
         (setting.view(EventState::Open), (NOW, late.1), Code::Unavailable),
         (EventView { event: other, ..setting.view(EventState::Open) }, now, Code::Unavailable),
+        (EventView { awaits_catch_up: true, ..setting.view(EventState::Paused) }, now, Code::Unavailable),
     ] {
         setting.see(view);
         assert_eq!(setting.opener.open(UserId(1), &ticket, time).await, Err(code));

@@ -21,7 +21,13 @@ use crate::testing::build::{KEY_COUNT, NOW, TestBuild};
 use crate::testing::{Scene, block_on, every_fault, lives};
 
 fn settler_seeing(scene: &Scene, event: ticket::control::EventRecord) -> Settler {
-    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO, awaits_deposits: false };
+    let view = EventView {
+        event,
+        limits: Arc::default(),
+        confirmed: Duration::ZERO,
+        awaits_deposits: false,
+        awaits_catch_up: false,
+    };
     settler_with_view(scene, view)
 }
 
@@ -71,7 +77,13 @@ async fn an_opening_waits_in_the_queue_until_an_amendments_deposits_are_booked()
     let scene = Scene::new().await;
     let openings = scene.enqueue(&[scene.test.opening(1, 1)]).await;
     let event = scene.test.event(ticket::control::EventState::Open);
-    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO, awaits_deposits: true };
+    let view = EventView {
+        event,
+        limits: Arc::default(),
+        confirmed: Duration::ZERO,
+        awaits_deposits: true,
+        awaits_catch_up: false,
+    };
     assert_eq!(settler_with_view(&scene, view).settle_once().await, Ok((1, 0)));
     scene.drain().await;
     assert_eq!(scene.audit(&openings).state(&scene.test, 1), Some(RowState::Pending));

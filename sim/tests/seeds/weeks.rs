@@ -161,7 +161,7 @@ fn opens_and_holds_outlive_all_disks_in_the_store() {
 
 #[test]
 fn a_refunded_events_tickets_stay_void_after_a_restore() {
-    let summary = play("win-half,keep-tickets,release,snapshot,finish,restore,catch-up");
+    let summary = play("win-half,keep-tickets,release,snapshot,finish,restore,reopen,catch-up");
     assert_eq!(summary["faults"]["refunded-tickets-void"], 1, "{summary}");
 }
 

@@ -343,6 +343,18 @@ impl Company {
         assert_eq!(exported["repeated"]["fen"], self.told_fen() - paid_fen, "{exported}");
     }
 
+    /// Checks that every node has the event's keys, and still tells the app to try again.
+    pub fn check_opens_wait(&self, token: &str, ticket: &str) {
+        for node in NODES {
+            let log = Path::new(self.cluster.dir()).join(format!("{node}.log"));
+            eventually("the node has an opener", || {
+                fs::read_to_string(&log).ok().filter(|text| text.contains("opening packets"))
+            });
+            let (_, answer) = self.cluster.open(node, token, ticket);
+            assert!(answer.to_string().contains("unavailable"), "{answer}");
+        }
+    }
+
     /// Checks that the event is closed, and that a ticket no longer opens.
     pub fn check_void(&self, token: &str, ticket: &str) {
         const GONE: u16 = 410;

@@ -94,7 +94,7 @@ fn a_catch_up_books_the_opens_that_a_follower_had_delayed() {
 
 #[test]
 #[ignore = "long: two clusters in turn"]
-fn a_catch_up_closes_an_event_that_was_refunded_after_the_snapshot() {
+fn the_tickets_of_an_event_that_was_refunded_after_the_snapshot_open_neither_before_nor_after_the_catch_up() {
     let mut company = Company::without_store(BackEnd::EmbeddedWallet);
     company.insists(LAUNCH).expect(0);
     company.win("mei");
@@ -104,6 +104,7 @@ fn a_catch_up_closes_an_event_that_was_refunded_after_the_snapshot() {
     company.insists(FINISH).expect(0);
 
     company.restore_from_file();
+    company.check_opens_wait(&token, &ticket);
     company.insists(CATCH_UP).says(0, &["its tickets are void"]);
     company.check_void(&token, &ticket);
 }

@@ -8,6 +8,7 @@ use admin::config::Node;
 use admin::connection::Connected;
 use kvsvr::server::KvServer;
 use payment::deletion::{BOOKED_PREFIX, DELETED_PREFIX};
+use payment::restored::RESTORED_PREFIX;
 use ticket::control::REVOKED_KEY;
 use tokio::sync::watch;
 use world::background::persist;
@@ -31,8 +32,8 @@ use crate::tally;
 use crate::tasks::Tasks;
 
 /// The records that these tasks read from the node's mirror, beyond those of the access role.
-pub(super) const FOLLOWED_RECORDS: [&str; 5] =
-    [REVOKED_KEY, NODES_KEY, PLACEMENT_KEY, DELETED_PREFIX, BOOKED_PREFIX];
+pub(super) const FOLLOWED_RECORDS: [&str; 6] =
+    [REVOKED_KEY, NODES_KEY, PLACEMENT_KEY, DELETED_PREFIX, BOOKED_PREFIX, RESTORED_PREFIX];
 
 /// The tasks' inputs beyond the node's [`AdminContext`].
 pub(super) struct Background {

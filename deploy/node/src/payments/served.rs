@@ -11,6 +11,7 @@ use admin::error::Result;
 use payment::limits::Limits;
 use payment::open::decide::EventView;
 use payment::open::{EventWatches, PacketOpener};
+use payment::restored::{Restored, restored_key};
 use payment::settle::Settler;
 use queue::api::Queue;
 use ticket::control::{EventRecord, key_list_key};
@@ -24,6 +25,7 @@ use ticket::seal::Unsealer;
 use tokio::sync::watch;
 use world::UnixMs;
 use world::blocking::off_the_scheduler;
+use world::mutant::{Mutant, armed};
 
 use super::lanes::Lane;
 use super::{AMENDED_KEYS, Payments, SECRETS, SHARE, Sponsors, late_opens};
@@ -69,6 +71,16 @@ fn view_of(record: &EventRecord, records: &Records, limits: &Arc<Limits>) -> Eve
         limits: Arc::clone(limits),
         confirmed: records.confirmed,
         awaits_deposits,
+        awaits_catch_up: awaits_catch_up(records, record.build),
+    }
+}
+
+/// Returns true if the build was restored and has not caught up, or if its record of that is unreadable.
+fn awaits_catch_up(records: &Records, build: BuildId) -> bool {
+    match records.get::<Restored>(&restored_key(build)) {
+        Ok(Some(restored)) => restored.record.is_behind() && !armed(Mutant::OpensBeforeCatchUp),
+        Ok(None) => false,
+        Err(_) => true,
     }
 }
 

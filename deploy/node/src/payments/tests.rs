@@ -72,7 +72,13 @@ async fn a_node_that_cannot_read_the_tickets_of_an_event_in_its_grace_calls_no_t
     let event = event(EventState::Open, None);
     let build = event.build;
     let unsealer = Unsealer::new(SealMaster::from_bytes([1; 32]), &event.event, build);
-    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO, awaits_deposits: false };
+    let view = EventView {
+        event,
+        limits: Arc::default(),
+        confirmed: Duration::ZERO,
+        awaits_deposits: false,
+        awaits_catch_up: false,
+    };
     let keys = watch::channel(Arc::new(OpenKeyring::locked(build, 1, KeyList::all(1)))).1;
     let watches = EventWatches { event: watch::channel(Some(Arc::new(view))).1, keys };
     let queue = Arc::new(LocalQueue::new(1, Arc::new(SystemClock::new())));

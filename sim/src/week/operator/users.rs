@@ -143,6 +143,13 @@ impl Operator {
     }
 
     pub(super) async fn reopen(&self) -> Done {
+        if self.is_behind {
+            // Each open waits until its app gives up, so they are tried side by side.
+            for number in self.before(Phase::Finished) {
+                self.opens_new_packet(number).await;
+            }
+            return Ok(Some("before the catch-up".to_owned()));
+        }
         let mut opened = 0;
         for number in self.before(Phase::Finished) {
             for app in self.events[number].apps.iter().step_by(2) {
