@@ -96,6 +96,11 @@ pub fn is_log_file(name: &str) -> bool {
     SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
+/// Names a file by its content.
+fn file_name(order: u64, suffix: &str, bytes: &[u8]) -> String {
+    format!("{FOLDER}/{order:020}-{}{suffix}", Digest::of(bytes))
+}
+
 impl PayoutLog {
     /// Returns the log that lies in a build directory.
     pub fn new(disk: Arc<dyn Disk>, build_dir: &Path) -> PayoutLog {
@@ -137,12 +142,18 @@ impl PayoutLog {
             Entry::Release { before, .. } => before.get(),
             Entry::Purses(_) | Entry::Refund | Entry::Reviews(..) => 0,
         };
-        self.records.write(Vec::from_iter(self.new_file(before, SUFFIX, entry.encode()))).await
+        let bytes = entry.encode();
+        // A failed attempt may have left the entry in a store uncounted, so that its loss would go unnoticed.
+        let file = match self.records.is_in_store() {
+            true => Some(Change::File { name: file_name(before, SUFFIX, &bytes), bytes }),
+            false => self.new_file(before, SUFFIX, bytes),
+        };
+        self.records.write(Vec::from_iter(file)).await
     }
 
-    /// Names a file by its content. Returns `None` if the log has it.
+    /// Returns the write of a file; `None` if the log has it.
     fn new_file(&self, order: u64, suffix: &str, bytes: Vec<u8>) -> Option<Change> {
-        let name = format!("{FOLDER}/{order:020}-{}{suffix}", Digest::of(&bytes));
+        let name = file_name(order, suffix, &bytes);
         let is_kept = self.records.read_file(&name).is_ok_and(|kept| kept == bytes);
         (!is_kept).then_some(Change::File { name, bytes })
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use payment::payout::log::PayoutLog;
 use payment::records::{Change, LogError, RecordFolder, StoreFault};
 use tempfile::TempDir;
 use ticket::digest::Digest;
@@ -126,6 +127,19 @@ async fn a_store_that_was_rolled_back_is_noticed_by_a_machine_that_saw_more() {
     fs::remove_file(site.entry(1)).expect("removed");
     fs::write(&head, earlier).expect("written");
     assert_eq!(first.read_all().await.expect_err("rolled back").kind, ErrorKind::Unverified);
+}
+
+#[tokio::test]
+async fn the_loss_of_an_entry_is_noticed_if_its_step_was_repeated_after_the_head_could_not_be_written() {
+    let (site, first) = Site::new().await;
+    let head = site.root().join(format!("log/{BUILD}/head"));
+    let earlier = fs::read(&head).expect("read");
+    let log = PayoutLog::of(first.records(BUILD));
+    log.keep_refund().await.expect("appended");
+    fs::write(&head, earlier).expect("written");
+    log.keep_refund().await.expect("repeated");
+    fs::remove_file(site.entry(first.entries(BUILD) - 1)).expect("removed");
+    assert_eq!(site.machine("new", "new").read_all().await.expect_err("cut off").kind, ErrorKind::Unverified);
 }
 
 #[tokio::test]
