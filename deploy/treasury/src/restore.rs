@@ -91,11 +91,11 @@ async fn choose_snapshot(
     let mut failure =
         OpError::new(ErrorKind::NotFound, "the backup store has no such snapshot: see `hongbao backup list`");
     let mut snapshots = store.snapshots()?;
-    let events = snapshots.first().map(|newest| newest.manifests.clone()).unwrap_or_default();
+    let newest = snapshots.first().cloned();
     // The log has everything since an older snapshot, except the beginning of an event.
     snapshots.retain(|stored| match number {
         Some(number) => stored.number == number,
-        None => events.keys().all(|build| stored.manifests.contains_key(build)),
+        None => newest.as_ref().is_some_and(|newest| stored.covers(newest)),
     });
     for stored in snapshots {
         match SnapshotFile::fetch(store, &stored, now).await {
@@ -245,9 +245,7 @@ impl Restore {
     /// Fails if the old cluster has saved a new event since the snapshot was chosen.
     fn check_no_event_began(&self, store: &Store) -> Result<()> {
         let known = self.reader.snapshots()?;
-        let is_known = |build| known.iter().any(|snapshot| snapshot.manifests.contains_key(build));
-        let current = store.snapshots()?;
-        if current.iter().flat_map(|snapshot| snapshot.manifests.keys()).all(is_known) {
+        if store.snapshots()?.iter().all(|current| known.iter().any(|snapshot| snapshot.covers(current))) {
             return Ok(());
         }
         let message = "the old cluster has launched an event meanwhile: stop it, and repeat the command";

@@ -64,6 +64,16 @@ impl StoredSnapshot {
         };
         self.manifests.len() == events.len() && events.iter().all(has)
     }
+
+    /// Returns true if it has every event that `other` has, perhaps with another plan.
+    pub fn covers(&self, other: &StoredSnapshot) -> bool {
+        other.manifests.keys().all(|build| self.manifests.contains_key(build))
+    }
+
+    /// Returns true if a later snapshot of its cluster has an event that it lacks.
+    pub(super) fn is_overtaken_by(&self, other: &StoredSnapshot) -> bool {
+        self.cluster == other.cluster && self.saved_ms < other.saved_ms && !self.covers(other)
+    }
 }
 
 /// Returns the snapshots that are no longer needed. `snapshots` has the newest first.

@@ -313,7 +313,8 @@ impl Store {
         Ok(snapshots)
     }
 
-    /// Uploads a verified snapshot, reads it back, and only then lists it. It has at least these `events`.
+    /// Uploads a verified snapshot, reads it back, and only then lists it. It has at least these `events`. If a
+    /// snapshot with a further event was listed meanwhile, that one stays the newest, and is returned.
     pub async fn add_snapshot(
         &self,
         file: &Path,
@@ -325,7 +326,8 @@ impl Store {
         let blob = vault.put_file(&format!("snapshot-{id}"), &*self.site.disk, file).await?;
         vault.verify(&blob).await?;
         self.refresh().await?;
-        let number = self.snapshots()?.first().map_or(1, |newest| newest.number + 1);
+        let newest = self.snapshots()?.into_iter().next();
+        let number = newest.as_ref().map_or(1, |newest| newest.number + 1);
         let snapshot = StoredSnapshot {
             id,
             number,
@@ -339,6 +341,10 @@ impl Store {
                 .collect(),
             blob,
         };
+        if let Some(newest) = newest.filter(|newest| snapshot.is_overtaken_by(newest)) {
+            vault.remove_blob(&snapshot.blob).await?;
+            return Ok(newest);
+        }
         self.set(&format!("snapshots/{}", snapshot.id), &snapshot).await?;
         Ok(snapshot)
     }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use payment::payout::log::PayoutLog;
 use payment::records::{Change, LogError, RecordFolder, StoreFault};
+use payment::testing::build::TestBuild;
 use tempfile::TempDir;
+use ticket::control::EventState;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::UnixMs;
@@ -161,6 +163,18 @@ async fn a_file_that_is_larger_than_an_entry_comes_back_whole() {
     let new = site.machine("new", "old");
     new.read_all().await.expect("whole");
     assert!(new.records(BUILD).read_file("bank-files/1.csv") == Ok(bytes));
+}
+
+#[tokio::test]
+async fn a_slow_snapshot_does_not_replace_a_later_one_that_has_a_new_event() {
+    let (site, treasury) = Site::new().await;
+    let file = site.home.path().join("snapshot");
+    fs::write(&file, "books").expect("written");
+    let launched = [TestBuild::new().event(EventState::Open)];
+    let later = treasury.add_snapshot(&file, UnixMs(2), &launched).await.expect("listed");
+    let operator = site.machine("operator", "old");
+    assert_eq!(operator.add_snapshot(&file, UnixMs(1), &[]).await.expect("saved"), later);
+    assert_eq!(operator.snapshots().expect("listed"), [later]);
 }
 
 #[tokio::test]
