@@ -56,6 +56,8 @@ pub(super) struct Site {
 
 pub(super) struct Log {
     site: Arc<Site>,
+    /// The main log, unless this is it. It decides between two clusters that take the store over at the same time.
+    catalogue: Option<Arc<Log>>,
     name: String,
     folder: PathBuf,
     position: Mutex<Position>,
@@ -73,12 +75,13 @@ struct Turn {
 
 impl Log {
     /// Opens this machine's copy. It does not call the store.
-    pub fn open(site: &Arc<Site>, name: &str) -> Log {
+    pub fn open(site: &Arc<Site>, name: &str, catalogue: Option<Arc<Log>>) -> Log {
         let folder = site.cache.join(name);
         let position = Position::load(&*site.disk, &folder);
         let turn = Turn { saved: position.entries, ..Turn::default() };
         Log {
             site: Arc::clone(site),
+            catalogue,
             name: name.to_owned(),
             folder,
             position: position.into(),
@@ -111,13 +114,18 @@ impl Log {
         self.site.is_detached.load(Ordering::SeqCst)
     }
 
+    /// Returns true if this cluster owned the log at a time when `other` had not owned it yet.
+    fn was_owned_before(&self, other: &str) -> bool {
+        let position = self.position.lock();
+        position.owners.iter().take_while(|owner| *owner != other).any(|owner| *owner == self.site.cluster)
+    }
+
     /// Fails unless this cluster may append, as far as the log was read.
     pub fn check_owner(&self) -> Outcome<()> {
-        let position = self.position.lock();
         let Site { cluster, vault, .. } = &*self.site;
-        let Some(owner) = position.owners.last().filter(|owner| *owner != cluster) else { return Ok(()) };
+        let Some(owner) = self.owner().filter(|owner| owner != cluster) else { return Ok(()) };
         let url = &vault.url;
-        if position.owners.contains(cluster) {
+        if self.catalogue.as_deref().unwrap_or(self).was_owned_before(&owner) {
             let message = format!(
                 "cluster {owner} was restored from the backup store {url} and has taken it over, so cluster \
                  {cluster} moves no more money: stop its nodes, and use the restored cluster's cluster.toml"

@@ -36,7 +36,7 @@ const REGION_DEFAULT: &str = "us-east-1";
 
 pub struct Store {
     site: Arc<Site>,
-    main: Arc<Log>,
+    pub(super) main: Arc<Log>,
     builds: Mutex<BTreeMap<BuildId, Arc<Log>>>,
     /// The length of the cluster's journal when this process last logged its controls. It is locked while they are
     /// read and logged, so that older ones never follow newer ones.
@@ -100,7 +100,7 @@ impl Store {
         let site =
             Site { vault, disk, cache, cluster: cluster.to_owned(), is_detached: AtomicBool::new(false) };
         let site = Arc::new(site);
-        let main = Arc::new(Log::open(&site, MAIN));
+        let main = Arc::new(Log::open(&site, MAIN, None));
         Store { site, main, builds: Mutex::default(), controls_seen: tokio::sync::Mutex::default() }
     }
 
@@ -129,7 +129,7 @@ impl Store {
     }
 
     fn log_of(&self, build: BuildId) -> Arc<Log> {
-        let open = || Arc::new(Log::open(&self.site, &build.to_string()));
+        let open = || Arc::new(Log::open(&self.site, &build.to_string(), Some(Arc::clone(&self.main))));
         Arc::clone(self.builds.lock().entry(build).or_insert_with(open))
     }
 
@@ -197,6 +197,10 @@ impl Store {
     pub async fn take_over(&self) -> Result<()> {
         self.refresh().await?;
         self.main.take_over().await?;
+        self.take_over_builds().await
+    }
+
+    pub(super) async fn take_over_builds(&self) -> Result<()> {
         self.read_all().await?;
         for StoredBuild { build, .. } in self.builds()? {
             self.log_of(build).take_over().await?;

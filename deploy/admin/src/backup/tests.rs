@@ -95,6 +95,16 @@ async fn a_cluster_that_was_replaced_can_neither_write_nor_take_the_store_back()
 }
 
 #[tokio::test]
+async fn of_two_restores_at_the_same_time_the_one_that_takes_the_catalogue_last_keeps_every_log() {
+    let (site, _old) = Site::new().await;
+    let [slow, fast] = ["slow", "fast"].map(|name| site.machine(name, name));
+    slow.main.take_over().await.expect("it has begun");
+    fast.take_over().await.expect("taken over");
+    assert_eq!(slow.take_over_builds().await.expect_err("overtaken").kind, ErrorKind::Refused);
+    add_file(&fast.records(BUILD), "payouts/1").await.expect("still the owner");
+}
+
+#[tokio::test]
 async fn the_loss_of_any_object_of_a_log_is_noticed() {
     let (site, first) = Site::new().await;
     for name in ["payouts/1", "payouts/2"] {
