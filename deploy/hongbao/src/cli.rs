@@ -194,7 +194,7 @@ enum Command {
     /// Run the service that pays winners and saves backups with no terminal open
     #[command(subcommand)]
     Treasury(treasury::TreasuryCommand),
-    /// Without a backup store: save a snapshot, restore one, and catch up after a restore
+    /// Save and restore snapshots without a backup store, and catch up after a restore
     #[command(subcommand)]
     Money(money_snapshot::MoneyCommand),
     /// End the event, and refund to the sponsors what was not credited

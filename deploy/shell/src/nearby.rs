@@ -15,18 +15,24 @@ use world::disk::{Disk, RealDisk};
 
 use crate::hint;
 
+/// The folder of a restored cluster's directory that has its build directories.
+pub const BUILDS_FOLDER: &str = "builds";
+
 /// Lists the entries of a folder. The empty path is the working directory.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let names = RealDisk.list(&Path::new(".").join(folder)).unwrap_or_default();
     names.into_iter().map(|name| folder.join(name)).collect()
 }
 
-/// Lists the places where an event's files may be: beside the `named` directory, and two levels from here.
+/// Lists the places where an event's files may be: beside the `named` directory, two levels from here, and in a
+/// restored cluster's directory here.
 pub fn places(named: Option<&Path>) -> Vec<PathBuf> {
     let here = entries(Path::new(""));
     let below = here.iter().flat_map(|folder| entries(folder));
     let beside = named.and_then(Path::parent).map(entries).unwrap_or_default();
-    named.map(Path::to_owned).into_iter().chain(beside).chain(here.iter().cloned()).chain(below).collect()
+    let restored = here.iter().flat_map(|folder| entries(&folder.join(BUILDS_FOLDER)));
+    let near = here.iter().cloned().chain(below).chain(restored);
+    named.map(Path::to_owned).into_iter().chain(beside).chain(near).collect()
 }
 
 /// Finds a directory from which the commands reach the plan in force.

@@ -45,7 +45,7 @@ const READ_STORE_EVERY: Duration = Duration::from_secs(2);
 const FULL_LOOK_EVERY: u32 = 3;
 /// Time between two offers of the lease by a treasury that cannot read the store.
 const YIELD_EVERY: Duration = Duration::from_secs(60);
-const READING: &str = "reading the store";
+const READING: &str = "reading the store, for which all releases wait";
 const SAVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// The parts that a treasury works with.

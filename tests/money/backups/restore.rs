@@ -39,6 +39,30 @@ fn a_restore_brings_back_a_later_amendment_hold_revocation_and_payment() {
 }
 
 #[test]
+#[ignore = "long: three clusters in turn"]
+fn a_revocation_outlasts_a_second_restore_from_a_snapshot_of_the_first_cluster() {
+    const FURTHER_PEOPLE: u32 = 12;
+    let mut company = Company::with_store(BackEnd::EmbeddedWallet);
+    company.insists(LAUNCH).expect(0);
+    company.insists(&company.appointment("eve", "operator")).expect(0);
+    let early = company.save_snapshot();
+    // The first cluster's journal of commands becomes longer than the second one's will be.
+    for number in 0..FURTHER_PEOPLE {
+        company.insists(&company.appointment(&format!("otto{number}"), "operator")).expect(0);
+    }
+    let late = company.save_snapshot();
+
+    company.lose_everything();
+    company.restore(&early);
+    company.insists("person revoke eve").expect(0);
+    company.save_snapshot();
+    company.lose_everything();
+    company.restore(&late);
+    company.await_answer("otto0", 0);
+    company.types_as("eve", "person list").expect(DENIED);
+}
+
+#[test]
 #[ignore = "long: two clusters in turn"]
 fn a_restore_books_the_opens_that_waited_for_their_delay() {
     const WINNERS: [&str; 2] = ["winner-mei", "winner-lan"];

@@ -260,7 +260,9 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
     let issued: u64 = report.slots.iter().map(|slot| slot.all.given).sum();
     let is_active = report.event.as_ref().is_some_and(|active| active.build == event.build);
     let uncounted: u64 = report.slots.iter().map(|slot| slot.all.frozen + slot.all.skipped).sum();
-    let issued = match (is_active, uncounted) {
+    // A restore loses the nodes' counts.
+    let is_counted = is_active && event.steering.restored_ms.is_none();
+    let issued = match (is_counted, uncounted) {
         (false, _) => String::new(),
         (true, 0) => format!("{} packets were issued; ", grouped(issued)),
         (true, _) => format!(

@@ -14,13 +14,12 @@ use std::path::{Path, PathBuf};
 use admin::backup::RecoveryKey;
 use admin::config::{BUCKET_KEYS_FILE, Backup, Cluster};
 use admin::error::{Context, ErrorKind, OpError, Result};
+use shell::nearby::BUILDS_FOLDER;
 use world::disk::{Disk, PartialDir, RealDisk, sync_dir};
 
 use super::events::RestoredEvent;
 use crate::directory::write_file;
 use crate::setup::{BUCKET_CA_FILE, RECOVERY_KEY_FILE};
-
-const BUILDS: &str = "builds";
 
 pub(super) fn begin(dir: &Path) -> Result<PartialDir> {
     let in_the_way = || {
@@ -80,7 +79,7 @@ pub(super) fn describe(
 
 /// Moves each event's directory to `builds` below `home`, which is to be renamed to `dir`.
 pub(super) fn place_builds(home: &Path, dir: &Path, events: &mut [RestoredEvent]) -> Result<()> {
-    let folder = home.join(BUILDS);
+    let folder = home.join(BUILDS_FOLDER);
     let doing = format!("making {}", folder.display());
     RealDisk.create_dir_all(&folder).context(ErrorKind::Other, &doing)?;
     for event in events {
@@ -92,7 +91,7 @@ pub(super) fn place_builds(home: &Path, dir: &Path, events: &mut [RestoredEvent]
             false => event.build.to_string(),
         };
         fs::rename(fetched, folder.join(&name)).context(ErrorKind::Other, &doing)?;
-        event.dir = Some(dir.join(BUILDS).join(name));
+        event.dir = Some(dir.join(BUILDS_FOLDER).join(name));
         if let Some((account, dir)) = event.account.as_mut().zip(event.dir.as_ref()) {
             account.dir.clone_from(dir);
         }

@@ -25,8 +25,9 @@ impl Problems {
     pub fn note(&self, task: &str, error: Option<&OpError>) {
         let mut problems = self.0.lock();
         let Some(error) = error else {
-            if problems.remove(task).is_some() {
-                tracing::info!("{task} works again");
+            // A task can succeed without calling a store that is still down.
+            if problems.remove(task).is_some() && problems.is_empty() {
+                tracing::info!("everything works again");
             }
             return;
         };
