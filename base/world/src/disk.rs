@@ -11,6 +11,7 @@
 //!
 //! Not here: RocksDB's files, which it writes itself.
 
+pub mod hooked;
 mod shared;
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};

@@ -1,55 +1,13 @@
 //! A node whose disk has no room for its journal of issue.
 
 use std::io;
-use std::path::Path;
 
 use ticket::control::{IssuerRecord, issuer_key};
 use ticket::journal::{open_chunk, stored_chunks};
-use world::disk::{Draft, Opened, RealDisk};
+use world::disk::RealDisk;
+use world::disk::hooked::{Access, HookedDisk};
 
 use super::*;
-
-#[derive(Default)]
-struct FillingDisk {
-    is_full: AtomicBool,
-}
-
-impl Disk for FillingDisk {
-    fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>> {
-        if self.is_full.load(Ordering::Relaxed) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        RealDisk.draft(path)
-    }
-
-    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        RealDisk.read(path)
-    }
-
-    fn load(&self, path: &Path) -> io::Result<Box<dyn Opened>> {
-        RealDisk.load(path)
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_dir_all(path)
-    }
-
-    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        RealDisk.list(path)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        RealDisk.exists(path)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_dir_all(path)
-    }
-}
 
 /// Counts the entries in the journals on a1's disk.
 async fn journalled(scene: &Deployment) -> usize {
@@ -67,17 +25,21 @@ async fn journalled(scene: &Deployment) -> usize {
 #[tokio::test(start_paused = true)]
 async fn a_node_reports_a_full_disk_and_journals_every_winner_once_there_is_room() {
     let (mut scene, users) = scene(&[(0, &["a1"], 100)], MOMENT_MS).await;
-    let disk = Arc::new(FillingDisk::default());
-    scene.disk = disk.clone();
+    let is_full = Arc::new(AtomicBool::new(false));
+    let lacks_room = Arc::clone(&is_full);
+    scene.disk = Arc::new(HookedDisk(move |access| match access {
+        Access::Write if lacks_room.load(Ordering::Relaxed) => Err(io::ErrorKind::StorageFull.into()),
+        _ => Ok(()),
+    }));
     let node = scene.start("a1");
     eventually("it serves", || node.status().boot_epoch.is_some()).await;
 
-    disk.is_full.store(true, Ordering::Relaxed);
+    is_full.store(true, Ordering::Relaxed);
     assert_eq!(users.take(&node, 5).await, 5);
     eventually("it reports the disk", || node.obstacle() == Some(Obstacle::DiskFull)).await;
     assert_eq!(journalled(&scene).await, 0);
 
-    disk.is_full.store(false, Ordering::Relaxed);
+    is_full.store(false, Ordering::Relaxed);
     eventually("it serves again", || node.obstacle().is_none()).await;
     assert_eq!(journalled(&scene).await, 5);
 }

@@ -3,7 +3,8 @@
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use world::disk::{Draft, Opened, RealDisk};
+use world::disk::RealDisk;
+use world::disk::hooked::{Access, HookedDisk};
 
 use super::*;
 use crate::engine::sim::{Faults, SimDisk, SimEngine};
@@ -129,39 +130,15 @@ fn a_part_put_back_from_an_earlier_start_is_refused() {
     }
 }
 
-/// Fails every publish after a number of them.
-struct Failing {
-    left: AtomicUsize,
-}
-
-impl Disk for Failing {
-    fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>> {
-        let spent = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        spent.map_err(|_| io::Error::other("the power failed"))?;
-        RealDisk.draft(path)
-    }
-    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        RealDisk.read(path)
-    }
-    fn load(&self, path: &Path) -> io::Result<Box<dyn Opened>> {
-        RealDisk.load(path)
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_dir_all(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        RealDisk.list(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        RealDisk.exists(path)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_dir_all(path)
-    }
+/// Returns a disk that fails every publish after a number of them.
+fn failing_after(publishes: usize) -> impl Disk {
+    let begun = AtomicUsize::new(0);
+    HookedDisk(move |access| match access {
+        Access::Write if begun.fetch_add(1, Ordering::Relaxed) >= publishes => {
+            Err(io::Error::other("the power failed"))
+        }
+        _ => Ok(()),
+    })
 }
 
 /// Starts that are cut off at one of their five steps, again and again, and then one that is not.
@@ -178,7 +155,7 @@ fn check_cut_off(earlier_starts: usize, cuts: &[usize]) {
             2 => place.state.set_faults(failing_sync),
             _ => {}
         }
-        let disk = Failing { left: AtomicUsize::new([0, 1, 1, 1, 2][*cut]) };
+        let disk = failing_after([0, 1, 1, 1, 2][*cut]);
         let settled = place.settle_on(&disk, "spring", "c1");
         assert!(settled.is_err() || *cut == 4, "step {cut} was not cut off");
         place.crash();

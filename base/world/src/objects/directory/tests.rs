@@ -4,58 +4,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::*;
-use crate::disk::{Draft, Opened, RealDisk};
+use crate::disk::RealDisk;
+use crate::disk::hooked::HookedDisk;
 use crate::objects::contract::check_contract;
-
-/// The real disk with only the required methods, as the simulator's disk has.
-#[derive(Default)]
-struct PlainDisk {
-    /// Reads wait while a test holds this lock.
-    mount: Arc<tokio::sync::Mutex<()>>,
-    /// The error of every write.
-    fault: Mutex<Option<io::ErrorKind>>,
-}
-
-impl Disk for PlainDisk {
-    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        if self.mount.try_lock().is_err() {
-            drop(self.mount.blocking_lock());
-        }
-        RealDisk.read(path)
-    }
-
-    fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>> {
-        self.fault.lock().map_or_else(|| RealDisk.draft(path), |kind| Err(kind.into()))
-    }
-
-    fn load(&self, path: &Path) -> io::Result<Box<dyn Opened>> {
-        RealDisk.load(path)
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_dir_all(path)
-    }
-
-    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        RealDisk.list(path)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        RealDisk.exists(path)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_dir_all(path)
-    }
-}
 
 async fn open(disk: Arc<dyn Disk>) -> (DirectoryStore, TempDir) {
     let root = tempfile::tempdir().expect("a directory");
@@ -63,7 +17,7 @@ async fn open(disk: Arc<dyn Disk>) -> (DirectoryStore, TempDir) {
 }
 
 check_contract!(on_the_real_disk, "multi_thread", open(Arc::new(RealDisk)));
-check_contract!(on_a_plain_disk, "current_thread", open(Arc::new(PlainDisk::default())));
+check_contract!(on_a_plain_disk, "current_thread", open(Arc::new(HookedDisk(|_| Ok(())))));
 
 #[tokio::test]
 async fn without_its_root_every_call_is_unavailable() {
@@ -127,10 +81,8 @@ async fn objects_are_shared_with_the_group_of_the_root_only() {
 
 #[tokio::test]
 async fn a_failed_write_says_whether_it_may_have_happened() {
-    let disk = Arc::new(PlainDisk::default());
-    let (store, _root) = open(disk.clone()).await;
-    let put = async |fault| {
-        *disk.fault.lock() = Some(fault);
+    let put = async |fault: io::ErrorKind| {
+        let (store, _root) = open(Arc::new(HookedDisk(move |_| Err(fault.into())))).await;
         store.put("a", "x".into()).await
     };
     assert!(matches!(put(io::ErrorKind::StorageFull).await, Err(ObjectError::Unavailable(_))));
@@ -140,8 +92,12 @@ async fn a_failed_write_says_whether_it_may_have_happened() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_can_give_up_on_a_hung_mount() {
-    let disk = Arc::new(PlainDisk::default());
-    let (store, _root) = open(disk.clone()).await;
-    let _hung = disk.mount.lock().await;
+    let mount = Arc::new(tokio::sync::Mutex::new(()));
+    let _hung = Arc::clone(&mount).lock_owned().await;
+    let wait = move |_| {
+        drop(mount.blocking_lock());
+        Ok(())
+    };
+    let (store, _root) = open(Arc::new(HookedDisk(wait))).await;
     assert!(tokio::time::timeout(Duration::from_millis(20), store.get("a")).await.is_err());
 }
