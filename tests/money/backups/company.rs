@@ -346,7 +346,7 @@ impl Company {
     /// Checks that every node has the event's keys, and still tells the app to try again.
     pub fn check_opens_wait(&self, token: &str, ticket: &str) {
         for node in NODES {
-            let log = Path::new(self.cluster.dir()).join(format!("{node}.log"));
+            let log = self.cluster.data_dir(node).join("log");
             eventually("the node has an opener", || {
                 fs::read_to_string(&log).ok().filter(|text| text.contains("opening packets"))
             });

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use payment::payout::log::PayoutLog;
 use payment::records::{Change, LogError, RecordFolder, StoreFault};
-use payment::testing::build::TestBuild;
+use serde_json::json;
 use tempfile::TempDir;
-use ticket::control::EventState;
+use ticket::control::EventRecord;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
+use ticket::sign::SigningKey;
 use world::UnixMs;
 use world::disk::RealDisk;
 use world::objects::DirectoryStore;
@@ -55,6 +56,14 @@ impl Site {
 
 fn gala(build: BuildId) -> StoredBuild {
     StoredBuild { build, event: "gala".to_owned(), name: "Gala".to_owned() }
+}
+
+fn open_event() -> EventRecord {
+    let event = json!({
+        "format": 1, "event": "gala", "build": BUILD, "scheme": "A", "state": "open", "slots": [], "open_grace_ms": 0,
+        "manifest": Digest::of(b"plan"), "signer": SigningKey::from_bytes([1; 32]).verifying_key(),
+    });
+    serde_json::from_value(event).expect("an event")
 }
 
 async fn add_file(records: &RecordFolder, name: &str) -> Result<(), LogError> {
@@ -180,7 +189,7 @@ async fn a_slow_snapshot_does_not_replace_a_later_one_that_has_a_new_event() {
     let (site, treasury) = Site::new().await;
     let file = site.home.path().join("snapshot");
     fs::write(&file, "books").expect("written");
-    let launched = [TestBuild::new().event(EventState::Open)];
+    let launched = [open_event()];
     let later = treasury.add_snapshot(&file, UnixMs(2), &launched).await.expect("listed");
     let operator = site.machine("operator", "old");
     assert_eq!(operator.add_snapshot(&file, UnixMs(1), &[]).await.expect("saved"), later);
