@@ -46,6 +46,7 @@ const FULL_LOOK_EVERY: u32 = 3;
 /// Time between two offers of the lease by a treasury that cannot read the store.
 const YIELD_EVERY: Duration = Duration::from_secs(60);
 const READING: &str = "reading the store, for which all releases wait";
+const REPORTING: &str = "reporting to the nodes";
 const SAVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// The parts that a treasury works with.
@@ -162,7 +163,7 @@ impl Shared {
                 yield_at = Instant::now() + YIELD_EVERY;
             }
             let answer = watch::treasury_beat(&self.connected, &self.beat()).await;
-            self.problems.note("reporting to the nodes", answer.as_ref().err());
+            self.problems.note(REPORTING, answer.as_ref().err());
             // Without an answer, the work goes on: it waits for the cluster by itself.
             if let Ok(has_lease) = answer {
                 lease.send_replace(has_lease);
@@ -259,7 +260,8 @@ impl Shared {
         loop {
             let saved = self.save_if_due(&mut is_directory_saved).await;
             self.problems.note("saving a backup", saved.as_ref().err());
-            if saved.is_ok() {
+            // An attempt costs nothing while the store or the cluster is down, and a launch may wait for the next.
+            if saved.is_ok() || self.problems.has(READING) || self.problems.has(REPORTING) {
                 backoff = new_backoff();
             }
             sleep(backoff.next_pause()).await;

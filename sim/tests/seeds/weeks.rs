@@ -155,6 +155,12 @@ fn a_release_waits_for_the_store_while_users_win_and_are_held() {
 }
 
 #[test]
+#[ignore = "long: plays one more week"]
+fn a_launch_after_a_long_outage_of_the_store_is_paid_at_once() {
+    play("stored,break-store,break-store,break-store,launch-followed,unattended");
+}
+
+#[test]
 fn opens_and_holds_outlive_all_disks_in_the_store() {
     play("stored,snapshot,win,hold-keyless,restore-oldest,release");
 }

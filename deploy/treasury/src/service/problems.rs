@@ -44,6 +44,10 @@ impl Problems {
         self.0.lock().clear();
     }
 
+    pub fn has(&self, task: &str) -> bool {
+        self.0.lock().contains_key(task)
+    }
+
     pub fn lasts(&self, task: &str) -> bool {
         self.0.lock().get(task).is_some_and(|problem| problem.since.elapsed() >= REPORTED_AFTER)
     }
