@@ -125,7 +125,7 @@ impl Log {
         let Site { cluster, vault, .. } = &*self.site;
         let Some(owner) = self.owner().filter(|owner| owner != cluster) else { return Ok(()) };
         let url = &vault.url;
-        if self.catalogue.as_deref().unwrap_or(self).was_owned_before(&owner) {
+        if [self].into_iter().chain(self.catalogue.as_deref()).any(|log| log.was_owned_before(&owner)) {
             let message = format!(
                 "cluster {owner} was restored from the backup store {url} and has taken it over, so cluster \
                  {cluster} moves no more money: stop its nodes, and use the restored cluster's cluster.toml"
