@@ -223,7 +223,7 @@ fn preset_of_backups(mutant: Mutant) -> Preset {
         M::RefundedEventReopens => &[WinHalf, KeepTickets, Release, Snapshot, Finish, Restore, CatchUp],
         M::OpensBeforeCatchUp => &[WinHalf, KeepTickets, Release, Snapshot, Finish, Restore, Reopen],
         M::ReleaseWithoutSnapshot => &[Stored, WinHalf, LoseLaunch],
-        M::HoldsNotLogged => &[Stored, Snapshot, HoldKeyless, RestoreOldest, Win, Release],
+        M::HoldsNotLogged => &[Stored, Snapshot, Win, HoldKeyless, RestoreOldest, Release],
         other => unreachable!("mutant {other} has no preset"),
     })
 }

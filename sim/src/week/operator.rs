@@ -109,6 +109,13 @@ struct Event {
     finished_ms: Option<u64>,
 }
 
+impl Event {
+    /// Returns true if it was refunded, and a catch-up can know that.
+    fn has_logged_refund(&self) -> bool {
+        self.finished_ms.is_some() && !self.has_lost_directory
+    }
+}
+
 pub(super) struct Operator {
     knobs: Knobs,
     chance: Stream,
@@ -276,8 +283,8 @@ impl Operator {
 
     /// Writes a step's outcome into the diary. Fails if the step had to succeed.
     fn record(&self, step: Step, done: Done) -> Result<()> {
-        let is_premature =
-            self.is_behind && !matches!(step, Step::Restore | Step::CatchUp | Step::LoseLaunch);
+        let is_premature = self.is_behind
+            && !matches!(step, Step::Restore | Step::CatchUp | Step::LoseLaunch | Step::Reopen);
         let words = match done {
             Ok(None) => "nothing to do".to_owned(),
             Ok(Some(words)) => {

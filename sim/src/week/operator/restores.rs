@@ -163,12 +163,9 @@ impl Operator {
     /// Resumes the events that have caught up. Fails if one that was refunded takes an open before that.
     pub(super) async fn resume_restored(&self) -> Result<()> {
         for number in self.before(Phase::Finished) {
-            let event = &self.events[number];
-            if event.finished_ms.is_some() && !event.has_lost_directory {
+            if self.events[number].has_logged_refund() {
                 tokio::time::sleep(SEEN_WITHIN).await;
-                if self.opens_new_packet(number).boxed_local().await {
-                    return broken(format!("a ticket of event {number} was opened after its refund"));
-                }
+                self.try_last_tickets(number).boxed_local().await?;
                 self.shared.state.happened("refunded-tickets-void");
             }
             self.resume(number).await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use access_client::wire::{OpenedPacket, Shaken};
 use access_client::{Client, Session};
+use admin::error::Result;
 use futures_util::future::join_all;
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -13,7 +14,7 @@ use ticket::seal::Sealed;
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::{Done, HOUR, Operator, Phase, skip_to};
+use super::{Done, HOUR, Operator, Phase, broken, skip_to};
 use crate::env::clock::SimClock;
 use crate::env::net::sim_net;
 use crate::env::time;
@@ -146,7 +147,7 @@ impl Operator {
         if self.is_behind {
             // Each open waits until its app gives up, so they are tried side by side.
             for number in self.before(Phase::Finished) {
-                self.opens_new_packet(number).await;
+                self.try_last_tickets(number).await?;
             }
             return Ok(Some("before the catch-up".to_owned()));
         }
@@ -162,9 +163,9 @@ impl Operator {
         Ok((opened > 0).then(|| format!("{opened} packets")))
     }
 
-    /// Lets every app open its last ticket. Returns true if that opened a new packet: one that was opened in time is
-    /// rightly shown again.
-    pub(super) async fn opens_new_packet(&self, number: usize) -> bool {
+    /// Lets every app open its last ticket. Fails if that opens a new packet after a refund: one that was opened in time
+    /// is rightly shown again.
+    pub(super) async fn try_last_tickets(&self, number: usize) -> Result<()> {
         let open_last = async |app: &App| {
             let Some(ticket) = app.tickets.last() else { return false };
             let (mut client, mut session) = self.log_in(app);
@@ -172,7 +173,10 @@ impl Operator {
         };
         let before = self.seen(number).told.len();
         join_all(self.events[number].apps.iter().map(open_last)).await;
-        self.seen(number).told.len() > before
+        if self.seen(number).told.len() > before && self.events[number].has_logged_refund() {
+            return broken(format!("a ticket of event {number} was opened after its refund"));
+        }
+        Ok(())
     }
 
     pub(super) fn trouble(&mut self, trouble: Trouble) -> Done {
