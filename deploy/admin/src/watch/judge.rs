@@ -67,7 +67,9 @@ pub struct NodeCertificate {
 
 impl Facts {
     fn running_treasury(&self) -> Option<&TreasuryRecord> {
-        self.treasury.as_ref().filter(|treasury| treasury.is_running(self.now))
+        self.treasury
+            .as_ref()
+            .filter(|treasury| treasury.is_running(self.now) || treasury.is_yielding(self.now))
     }
 
     fn is_treasury_down(&self) -> bool {

@@ -95,7 +95,7 @@ pub struct TreasuryBeat {
     /// Sentences for people. Every role may read them, so they must name no user.
     #[serde(default)]
     pub problems: Vec<String>,
-    /// True if the instance gives the lease up. Only `instance` is read then.
+    /// True if the instance gives the lease up. Only `instance` and `problems` are read then.
     #[serde(default)]
     pub is_leaving: bool,
 }
@@ -118,16 +118,22 @@ impl TreasuryRecord {
         now < self.until_ms && self.until_ms <= now.plus(2 * LEASE_FOR)
     }
 
+    /// Returns true just after a treasury with problems has offered its lease to a standby. Without one, it comes back.
+    pub fn is_yielding(&self, now: UnixMs) -> bool {
+        !self.problems.is_empty() && self.until_ms <= now && now.since(self.until_ms) < LEASE_FOR
+    }
+
     /// Returns the record after a beat; `None` if the beat changes nothing.
     pub fn after(stored: Option<TreasuryRecord>, beat: &TreasuryBeat, now: UnixMs) -> Option<TreasuryRecord> {
+        let problems = beat.problems.iter().take(PROBLEMS_MAX);
+        let problems = problems.map(|text| excerpt(text, PROBLEM_CHARS_MAX)).collect();
         if beat.is_leaving {
             let own = stored.filter(|stored| stored.instance == beat.instance && stored.is_running(now))?;
-            return Some(TreasuryRecord { until_ms: now, ..own });
+            return Some(TreasuryRecord { until_ms: now, problems, ..own });
         }
         if stored.as_ref().is_some_and(|stored| stored.instance != beat.instance && stored.is_running(now)) {
             return None;
         }
-        let problems = beat.problems.iter().take(PROBLEMS_MAX);
         Some(TreasuryRecord {
             format: FORMAT,
             instance: beat.instance.clone(),
@@ -135,7 +141,7 @@ impl TreasuryRecord {
             snapshot_ms: beat.snapshot_ms.or(stored.and_then(|stored| stored.snapshot_ms)),
             saved_settings: beat.saved_settings,
             certificate_expires_ms: beat.certificate_expires_ms,
-            problems: problems.map(|text| excerpt(text, PROBLEM_CHARS_MAX)).collect(),
+            problems,
         })
     }
 }

@@ -276,6 +276,15 @@ fn the_problems_of_a_treasury_are_shown_while_it_runs() {
 }
 
 #[test]
+fn a_treasury_that_offers_its_lease_because_of_a_problem_is_not_called_down() {
+    let mut facts = at(DAY).with_treasury();
+    let problems = vec!["the store is down".to_owned()];
+    let offer = TreasuryBeat { is_leaving: true, problems, ..TreasuryBeat::default() };
+    facts.treasury = TreasuryRecord::after(facts.treasury, &offer, facts.now);
+    assert_eq!(facts.codes(), [Code::TreasuryProblem]);
+}
+
+#[test]
 fn a_directory_that_the_store_lacks_or_has_with_other_settings_is_noticed() {
     for saved in [None, Some(Digest::of(b"earlier settings"))] {
         let mut facts = at(DAY).with_treasury();
