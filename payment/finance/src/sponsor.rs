@@ -6,6 +6,7 @@
 mod changes;
 pub mod deposits;
 mod document;
+mod period;
 pub mod register;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -141,12 +142,9 @@ fn shown_time(source: &Source, at: UnixMs) -> String {
     }
 }
 
-/// Writes the time from the first slot's start to the last one's end, as operators have moved them.
+/// Writes the time from the first slot's start to the last one's end.
 fn period(source: &Source, event: Option<&EventRecord>) -> String {
-    let times: Vec<UnixMs> = match event {
-        Some(event) => event.slots.iter().flat_map(|slot| [slot.start_ms, slot.end_ms]).collect(),
-        None => source.manifest.slots.iter().flat_map(|slot| [slot.start_ms, slot.end_ms]).collect(),
-    };
+    let times = period::slot_times(&source.manifest, event);
     let shown = |at: Option<&UnixMs>| at.map(|at| shown_time(source, *at)).unwrap_or_default();
     format!("{} – {}", shown(times.iter().min()), shown(times.iter().max()))
 }
