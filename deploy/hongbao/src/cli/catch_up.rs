@@ -255,6 +255,10 @@ fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
             &["user", "packet", "yuan", "its ticket opens until"],
             lost.iter().take(LISTED_MAX).map(row),
         ));
+        if lost.iter().any(|win| !ids.0.contains_key(&win.user)) {
+            let hint = "A user of whom no open was saved is known only by the number that `user show ID -o json` gives.";
+            lines.push(hint.to_owned());
+        }
     }
     lines.push("Wins that no saved journal has are known only to their users' apps.".to_owned());
     let unfinished = account.unfinished_steps.iter();

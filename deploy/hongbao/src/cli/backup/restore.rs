@@ -97,7 +97,7 @@ pub(super) async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     let asks_back_end = !lab::dev::wallet::is_embedded(&cluster);
     let mut restored = interruptible(Box::pin(restore.run(Purpose::Restore, asks_back_end, &tell))).await?;
     if !asks_back_end {
-        let warning = "the dev wallet begins empty, so it will be paid again what it got after the snapshot";
+        let warning = "the dev wallet was lost too, so the new one gets each payment that the snapshot lacks";
         restored.warnings.push(warning.to_owned());
     }
     let next = format!("Next:\n  {}", next_steps(&restored, &cluster).join("\n  "));
