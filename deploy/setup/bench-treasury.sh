@@ -3,11 +3,15 @@
 #
 # A dev cluster follows an event, with a directory as its store. First the treasury is killed beside a standby. Then
 # payouts pause, and single users measure the time from an open to the log, among a paced crowd. The crowd
-# opens the other packets, and the store is restored. Needs an idle machine, and 3 KB of disk for each packet.
+# opens the other packets, and the store is restored. Needs an idle machine.
 set -euo pipefail
 PACED_SECONDS=40
 program=$(realpath "$1")
 packets=${2:-1000000}
+if ((packets <= 3000 * PACED_SECONDS)); then
+  echo "the paced crowd alone opens $((3000 * PACED_SECONDS)) packets: name more" >&2
+  exit 2
+fi
 port=${BASE_PORT:-29100}
 desk=$(mktemp -d)
 export HONGBAO_DIR=$desk/cluster
