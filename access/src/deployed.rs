@@ -29,6 +29,8 @@ pub struct NodeConfig {
     pub poll: Duration,
     /// False if the node only checks sessions and forwards opens and lists.
     pub issues: bool,
+    /// True if its journal of issue keeps the winners' names.
+    pub journals_names: bool,
 }
 
 impl NodeConfig {
@@ -36,7 +38,7 @@ impl NodeConfig {
         let users_max = 1 << 20;
         let poll = Duration::from_millis(200);
         let history_key = SharedKey(history_key);
-        NodeConfig { node, data_dir, history_key, users_max, poll, issues: true }
+        NodeConfig { node, data_dir, history_key, users_max, poll, issues: true, journals_names: false }
     }
 
     pub(crate) fn own_dir(&self) -> PathBuf {

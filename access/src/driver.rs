@@ -319,7 +319,7 @@ impl Driver {
         assert!(0 < boot_epoch, "sealing without a boot epoch");
         let sealed_as = if armed(Mutant::BootEpochReused) { 1 } else { boot_epoch };
         let begin = || Journal::begin(event.build, issuer, signer, &*self.disk, &self.config.data_dir);
-        let journal = Arc::new(off_the_scheduler(begin));
+        let journal = Arc::new(off_the_scheduler(begin).keeping_names(self.config.journals_names));
         let exposures = Arc::new(Exposures::new(node, &roster));
         let users = Arc::new(UserStates::new(self.config.users_max));
         let restored = off_the_scheduler(|| users.restore(&*self.disk, &self.config.own_dir(), event.build));

@@ -329,13 +329,7 @@ impl Edge {
         let Caller { user, event, allowance, renewed } = caller;
         let request = if body.is_empty() { Ok(ShakeRequest::default()) } else { parse(body) };
         let shake = |request: ShakeRequest| {
-            self.node.issuer.shake_with(
-                user.id,
-                allowance,
-                request.history.as_deref(),
-                request.resources,
-                time,
-            )
+            self.node.issuer.shake_with(&user, allowance, request.history.as_deref(), request.resources, time)
         };
         let shaken = self.check_shaker(event).and(request).map(shake);
         let is_closed =

@@ -18,8 +18,9 @@ use arc_swap::ArcSwapOption;
 use ticket::allowance::{Chances, Participant};
 use ticket::control::{EventRecord, SlotWindow};
 use ticket::id::{PacketId, UserId};
-use ticket::journal::JournalEntry;
+use ticket::journal::{Issues, JournalEntry};
 use ticket::seal::{Issue, NodeSealer, SealNumber, Sealed};
+use ticket::user::{User, UserName};
 use ticket::user_limits::{LimitKind, ReachedLimit};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
@@ -77,6 +78,7 @@ impl IssuerSnapshot {
 struct Call<'a> {
     snapshot: &'a IssuerSnapshot,
     user: UserId,
+    name: Option<&'a UserName>,
     /// The allowance in the token.
     allowance: Option<u32>,
     /// Version of the resources that the client has; 0 for none.
@@ -128,7 +130,7 @@ impl Issuer {
     /// clock reading that a call uses for its session, its shake and its answer.
     pub(crate) fn shake_with(
         &self,
-        user: UserId,
+        user: &User,
         allowance: Option<u32>,
         history: Option<&str>,
         resources: u32,
@@ -197,7 +199,7 @@ impl Issuer {
 
     fn answer(
         &self,
-        user: UserId,
+        shaker: &User,
         allowance: Option<u32>,
         history: Option<&str>,
         resources: u32,
@@ -208,7 +210,8 @@ impl Issuer {
             let reason = self.idle.load(Ordering::Relaxed).then_some(ClosedReason::NotAnnounced);
             return Shaken::Closed { reason, next_slot_at: None }.into();
         };
-        let call = Call { snapshot, user, allowance, resources, now, uptime };
+        let user = shaker.id;
+        let call = Call { snapshot, user, name: shaker.name.as_ref(), allowance, resources, now, uptime };
         let carried = history.and_then(|history| {
             let opened = snapshot.histories.open(user, history);
             if opened.is_none() {
@@ -240,9 +243,9 @@ impl Issuer {
         &self,
         call: Call<'_>,
         window: &SlotWindow,
-        (state, issued): (&mut UserState, &mut Vec<JournalEntry>),
+        (state, issued): (&mut UserState, &mut Issues),
     ) -> ShakeAnswer {
-        let Call { snapshot, user, allowance, resources, now, uptime } = call;
+        let Call { snapshot, user, name, allowance, resources, now, uptime } = call;
         let uptime_ms = u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX);
         let uptime_ns = u64::try_from(uptime.as_nanos()).unwrap_or(u64::MAX);
         let quota = |level_ns| pacing::admit(level_ns, uptime_ns, snapshot.terms.quota_per_s);
@@ -276,7 +279,7 @@ impl Issuer {
                 // quota is far from binding, the cores only read it.
                 let next = |level_ns| quota(level_ns).filter(|next_ns| uptime_ns < *next_ns);
                 let _ = self.quota_level_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-                snapshot.journal.add(issued, JournalEntry { file: range.place.file, index, user });
+                snapshot.journal.add(issued, JournalEntry { file: range.place.file, index, user }, name);
                 return self.seal(call, range, index, state).into();
             }
             self.counters.missed();

@@ -7,6 +7,9 @@
 //! A shake appends an entry under the lock that it already holds, and never waits for the disk. A chunk is
 //! written when it is half full, or one second after the previous chunk.
 //!
+//! In a cluster with a backup store it also has the users' names, so that a restore can say whose wins are lost.
+//! Other clusters may have programs that read no such chunks.
+//!
 //! Entries can be lost in two ways. A killed process loses those of its last second. Entries are also
 //! dropped, and counted, when the buffers are full because the disk is failing or too slow.
 //!
@@ -21,8 +24,11 @@ use std::time::Duration;
 
 use ticket::claims::Owner;
 use ticket::id::BuildId;
-use ticket::journal::{CHUNK_ENTRIES_MAX, ChunkName, JournalEntry, publish_chunk, seal_chunk};
+use ticket::journal::{
+    CHUNK_ENTRIES_MAX, ChunkName, Issues, JournalEntry, NAMES_BYTES_MAX, publish_chunk, seal_chunk,
+};
 use ticket::sign::SigningKey;
+use ticket::user::{LOGIN_LEN_MAX, UserName};
 use tokio::time::Instant;
 use world::blocking::off_the_scheduler;
 use world::disk::Disk;
@@ -36,11 +42,14 @@ const WRITE_EVERY: Duration = Duration::from_secs(1);
 /// Maximum buffered entries per shard, so that an empty chunk can take those of all shards.
 const WAITING_MAX: usize = CHUNK_ENTRIES_MAX / SHARDS;
 const _: () = assert!(WAITING_MAX * SHARDS == CHUNK_ENTRIES_MAX);
+// A chunk that has no room for one more shard is half full, and so gets written.
+const _: () = assert!(WAITING_MAX * (1 + LOGIN_LEN_MAX) <= NAMES_BYTES_MAX / 2);
 
 pub struct Journal {
     build: BuildId,
     issuer: Owner,
     key: SigningKey,
+    keeps_names: bool,
     lost: AtomicU64,
     is_disk_full: AtomicBool,
     /// Number of the first chunk with entries.
@@ -57,8 +66,8 @@ impl Journal {
         data_dir: &Path,
     ) -> Journal {
         let name = ChunkName { issuer, number: 0 };
-        let begun =
-            publish_chunk(disk, &build_dir(data_dir, build), name, &seal_chunk(build, name, &[], &key));
+        let empty = seal_chunk(build, name, &Issues::default(), &key);
+        let begun = publish_chunk(disk, &build_dir(data_dir, build), name, &empty);
         // Packets go out all the same, and their entries wait for the disk.
         let begun = begun.inspect_err(
             |error| tracing::warn!(%name, %error, "cannot write the first chunk of the issue journal"),
@@ -67,10 +76,17 @@ impl Journal {
             build,
             issuer,
             key,
+            keeps_names: false,
             lost: AtomicU64::new(0),
             is_disk_full: AtomicBool::new(false),
             first: u32::from(begun.is_ok()),
         }
+    }
+
+    /// Has it keep each winner's name, if `keeps_names`.
+    #[must_use]
+    pub fn keeping_names(self, keeps_names: bool) -> Journal {
+        Journal { keeps_names, ..self }
     }
 
     /// Returns true while entries wait for free space.
@@ -79,11 +95,13 @@ impl Journal {
     }
 
     /// Adds an entry to those of its user's shard, or counts it as lost if too many wait there.
-    pub fn add(&self, issued: &mut Vec<JournalEntry>, entry: JournalEntry) {
-        if issued.len() < WAITING_MAX {
-            issued.push(entry);
-        } else {
+    pub fn add(&self, issued: &mut Issues, entry: JournalEntry, name: Option<&UserName>) {
+        if WAITING_MAX <= issued.len() {
             self.lost.fetch_add(1, Ordering::Relaxed);
+        } else if self.keeps_names {
+            issued.push_with_name(entry, name);
+        } else {
+            issued.push(entry);
         }
     }
 }
@@ -95,7 +113,7 @@ pub async fn keep(
     count_lost: impl Fn(u64),
 ) {
     let dir = build_dir(&data_dir, journal.build);
-    let mut chunk = Vec::new();
+    let mut chunk = Issues::default();
     let mut number = journal.first;
     let mut written_at = Instant::now();
     let mut is_over = false;
@@ -107,7 +125,7 @@ pub async fn keep(
         }
         users.collect(&mut chunk);
         let mut lost = journal.lost.swap(0, Ordering::Relaxed);
-        let is_due = CHUNK_ENTRIES_MAX / 2 <= chunk.len() || WRITE_EVERY <= written_at.elapsed() || is_over;
+        let is_due = chunk.is_half_full() || WRITE_EVERY <= written_at.elapsed() || is_over;
         if is_due && !chunk.is_empty() {
             let name = ChunkName { issuer: journal.issuer, number };
             let publish =
@@ -151,6 +169,7 @@ mod tests {
 
     use ticket::id::{FileNo, UserId};
     use ticket::journal::{open_chunk, stored_chunks};
+    use ticket::user::Login;
     use world::disk::RealDisk;
 
     use super::*;
@@ -168,7 +187,7 @@ mod tests {
 
     fn add((journal, users): &(Arc<Journal>, Arc<UserStates>), indices: Range<u32>) {
         for entry in indices.map(entry) {
-            users.with(entry.user, |_, issued| journal.add(issued, entry));
+            users.with(entry.user, |_, issued| journal.add(issued, entry, None));
         }
     }
 
@@ -205,16 +224,39 @@ mod tests {
     }
 
     #[test]
+    fn the_longest_names_fill_more_chunks_and_stay_with_their_entries() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let (journal, users) = journal(dir.path());
+        let journal = Arc::into_inner(journal).expect("the only one").keeping_names(true);
+        let name = |index: u32| UserName::from_bytes(format!("{index:x>LOGIN_LEN_MAX$}").as_bytes());
+        let all = u32::try_from(CHUNK_ENTRIES_MAX / 2).expect("small");
+        for entry in (0..all).map(entry) {
+            users.with(entry.user, |_, issued| journal.add(issued, entry, name(entry.index).as_ref()));
+        }
+        let mut indices = BTreeSet::new();
+        while indices.len() < all as usize {
+            let mut chunk = Issues::default();
+            users.collect(&mut chunk);
+            assert!(!chunk.is_empty(), "only {} entries were kept", indices.len());
+            assert!(chunk.len() * LOGIN_LEN_MAX <= NAMES_BYTES_MAX, "{} names in a chunk", chunk.len());
+            for (entry, login) in chunk.with_logins() {
+                assert_eq!(login, name(entry.index).map(Login::Name));
+                indices.insert(entry.index);
+            }
+        }
+    }
+
+    #[test]
     fn a_shake_never_waits_for_room_and_what_has_none_is_counted() {
         let dir = tempfile::tempdir().expect("tempdir");
         let journal = journal(dir.path());
         let all = 2 * u32::try_from(CHUNK_ENTRIES_MAX).expect("small");
         add(&journal, 0..all);
-        let mut chunk = vec![entry(0)];
+        let mut chunk = Issues::from(vec![entry(0)]);
         let (journal, users) = journal;
         users.collect(&mut chunk);
         assert!(chunk.len() <= CHUNK_ENTRIES_MAX, "{} entries in a chunk", chunk.len());
-        let mut rest = Vec::new();
+        let mut rest = Issues::default();
         users.collect(&mut rest);
         let lost = journal.lost.load(Ordering::Relaxed);
         assert!(0 < lost, "{lost} lost");

@@ -308,7 +308,7 @@ impl Link {
         match call {
             Some(request::Call::Ping(_)) => self.reply(id, Body::Pong(pb::Pong { now_ms: now.0 })),
             Some(request::Call::Shake(shake)) => {
-                self.reply(id, edge.shake_body(user, session.allowance, &shake, (now, uptime)));
+                self.reply(id, edge.shake_body(&session.owner(), session.allowance, &shake, (now, uptime)));
             }
             Some(request::Call::Open(open)) => {
                 let edge = Arc::clone(edge);

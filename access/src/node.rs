@@ -212,7 +212,7 @@ impl AccessNode {
         user: ticket::id::UserId,
         history: Option<&str>,
     ) -> access_client::wire::Shaken {
-        self.issuer.shake_with(user, None, history, 0, self.clock.read()).shaken
+        self.issuer.shake_with(&user.into(), None, history, 0, self.clock.read()).shaken
     }
 }
 

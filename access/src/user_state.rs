@@ -21,7 +21,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 use ticket::id::{BatchId, BuildId, SlotNo, UserId};
-use ticket::journal::{CHUNK_ENTRIES_MAX, JournalEntry};
+use ticket::journal::Issues;
 use ticket::seal::{SEALED_LEN, SealNumber, Sealed};
 use world::disk::Disk;
 use world::rng::mix;
@@ -108,7 +108,7 @@ struct Locked(Mutex<Shard>);
 struct Shard {
     young: Users,
     old: Users,
-    issued: Vec<JournalEntry>,
+    issued: Issues,
 }
 
 pub struct UserStates {
@@ -131,11 +131,7 @@ impl UserStates {
 
     /// Calls `change` with a user's state and the shard's pending journal entries, under the shard's lock.
     #[inline]
-    pub fn with<R>(
-        &self,
-        user: UserId,
-        change: impl FnOnce(&mut UserState, &mut Vec<JournalEntry>) -> R,
-    ) -> R {
+    pub fn with<R>(&self, user: UserId, change: impl FnOnce(&mut UserState, &mut Issues) -> R) -> R {
         let mut shard = self.shards[shard_of(user)].0.lock();
         let Shard { young, old, issued } = &mut *shard;
         let state = match young.get_mut(&user.0) {
@@ -158,13 +154,11 @@ impl UserStates {
     }
 
     /// Moves entries for the journal to a chunk, as long as it has room.
-    pub fn collect(&self, chunk: &mut Vec<JournalEntry>) {
+    pub fn collect(&self, chunk: &mut Issues) {
         for shard in &self.shards {
-            let issued = &mut shard.0.lock().issued;
-            if CHUNK_ENTRIES_MAX < chunk.len() + issued.len() {
+            if !chunk.append(&mut shard.0.lock().issued) {
                 return;
             }
-            chunk.append(issued);
         }
     }
 

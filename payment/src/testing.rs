@@ -86,7 +86,7 @@ impl Scene {
         };
         let name = ChunkName { issuer, number };
         let entries = issues.iter().map(entry).collect::<Vec<_>>();
-        let bytes = seal_chunk(build, name, &entries, &key);
+        let bytes = seal_chunk(build, name, &entries.into(), &key);
         publish_chunk(&RealDisk, self.test.dir.path(), name, &bytes).expect("published");
     }
 

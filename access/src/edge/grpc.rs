@@ -9,6 +9,7 @@ use access_client::wire::{ListedPacket, ShakeAnswer, Shaken, WinLimit, WonPacket
 use async_trait::async_trait;
 use ticket::money::Fen;
 use ticket::record::Kind;
+use ticket::user::User;
 use tonic::codegen::Service;
 use tonic::{Code, Request, Status};
 
@@ -55,7 +56,7 @@ impl UserCalls {
 impl Calls for UserCalls {
     async fn shake(&self, request: Request<pb::Shake>) -> Answer {
         let Participant { user, event, allowance } = self.participant;
-        let shake = |()| self.edge.shake_body(user.id, allowance, request.get_ref(), self.edge.clock.read());
+        let shake = |()| self.edge.shake_body(&user, allowance, request.get_ref(), self.edge.clock.read());
         self.reply(self.edge.check_shaker(event).map(shake))
     }
 
@@ -93,7 +94,7 @@ impl Refusal {
 impl Edge {
     pub(crate) fn shake_body(
         &self,
-        user: UserId,
+        user: &User,
         allowance: Option<u32>,
         shake: &pb::Shake,
         time: (UnixMs, Duration),

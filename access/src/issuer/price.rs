@@ -59,13 +59,16 @@ fn snapshot(now: UnixMs) -> IssuerSnapshot {
         ranges: vec![Arc::new(ShelfRange::new(place, RECORDS, &file, records))],
         last_share: Arc::default(),
         sealer: Arc::new(NodeSealer::new(key.expect("a key"), node, 1, EVENT, BUILD)),
-        journal: Arc::new(Journal::begin(
-            BUILD,
-            Owner { node, boot_epoch: 1 },
-            SigningKey::from_bytes([1; 32]),
-            &RealDisk,
-            deployment.dir("a1"),
-        )),
+        journal: Arc::new(
+            Journal::begin(
+                BUILD,
+                Owner { node, boot_epoch: 1 },
+                SigningKey::from_bytes([1; 32]),
+                &RealDisk,
+                deployment.dir("a1"),
+            )
+            .keeping_names(true),
+        ),
         histories: Arc::new(HistorySealer::new(&[7; 32], EVENT, BUILD)),
         event: Arc::new(event),
     }
@@ -74,7 +77,7 @@ fn snapshot(now: UnixMs) -> IssuerSnapshot {
 /// Lets each user shake once. Returns how many won.
 fn shake(issuer: &Issuer, users: Range<u64>, time: (UnixMs, Duration)) -> u64 {
     let wins = |user: &u64| {
-        let answer = issuer.shake_with(UserId(*user), None, None, 0, black_box(time));
+        let answer = issuer.shake_with(&UserId(*user).into(), None, None, 0, black_box(time));
         matches!(black_box(&answer).shaken, Shaken::Packet(_))
     };
     users.filter(wins).count() as u64
@@ -112,7 +115,7 @@ fn time(snapshot: &IssuerSnapshot, threads: u64, winners: u64, work: Work<'_>) -
         others.fold(part(0), |all, one| all.start.min(one.start)..all.end.max(one.end))
     });
     // As its writer does, beside the shakes.
-    snapshot.users.collect(&mut Vec::new());
+    snapshot.users.collect(&mut Issues::default());
     (took.end - took.start).as_nanos() as f64 / USERS as f64
 }
 
@@ -183,7 +186,7 @@ fn bench_an_allowance_adds_at_most_five_percent_to_a_winning_shake() {
     let countersigner = Countersigner::new(&[7; 32], "gala");
     let wins = |token: &String| {
         let session = countersigner.read(token).expect("countersigned");
-        let answer = issuer.shake_with(session.user, session.allowance, None, 0, clock.read());
+        let answer = issuer.shake_with(&session.owner(), session.allowance, None, 0, clock.read());
         world::net::buffers::release(black_box(answer.to_json()));
         u64::from(matches!(answer.shaken, Shaken::Packet(_)))
     };

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!   off  len  field
-//!     0    8  magic       "HBISSUE1"
+//!     0    8  magic       "HBISSUE2", or "HBISSUE1" for a chunk without names
 //!     8   16  build id
 //!    24    2  node        u16
 //!    26    4  boot epoch  u32  of the process
 //!    30    4  number      u32  of this chunk in the process's journal, from 0
 //!    34    4  count       u32  entries; none in the chunk by which a journal begins
 //!    38  16n  entries          file u32 | index u32 | user u64
+//!          …  names            for each entry, length u8 | its user's name, which is empty if the id is a number
 //!         32  digest           BLAKE3 of everything before it
 //!         64  signature        Ed25519 over the digest, by the key in the process's `IssuerRecord`
 //! ```
@@ -17,6 +18,8 @@
 //!
 //! Invariant: the entries that [`open_chunk`] returns were written by the process that the chunk names, for
 //! this build and chunk number.
+
+mod issues;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,30 +30,24 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use world::disk::Disk;
 
+pub use self::issues::{CHUNK_ENTRIES_MAX, Issues, JournalEntry, NAMES_BYTES_MAX};
 use crate::claims::Owner;
 use crate::id::{BuildId, FileNo, UserId};
 use crate::limits::DIGEST_LEN;
 use crate::sign::{SIGNATURE_LEN, Signature, SigningKey, VerifyingKey};
 use crate::text::TextError;
 
-/// Maximum entries in one chunk. They take one megabyte.
-pub const CHUNK_ENTRIES_MAX: usize = 1 << 16;
-pub const CHUNK_BYTES_MAX: usize = HEAD_LEN + CHUNK_ENTRIES_MAX * ENTRY_LEN + DIGEST_LEN + SIGNATURE_LEN;
+pub const CHUNK_BYTES_MAX: usize =
+    HEAD_LEN + CHUNK_ENTRIES_MAX * ENTRY_LEN + NAMES_BYTES_MAX + DIGEST_LEN + SIGNATURE_LEN;
 
-const MAGIC: &[u8; 8] = b"HBISSUE1";
+const MAGIC: &[u8; 8] = b"HBISSUE2";
+const NAMELESS_MAGIC: &[u8; 8] = b"HBISSUE1";
 pub const FORMAT: u8 = MAGIC[7] - b'0';
 const HEAD_LEN: usize = 38;
 const ENTRY_LEN: usize = 16;
 const DOMAIN: &str = "hongbao/journal";
 const FOLDER: &str = "journals";
 const SUFFIX: &str = ".hbj";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JournalEntry {
-    pub file: FileNo,
-    pub index: u32,
-    pub user: UserId,
-}
 
 /// Identity of a chunk. Its text form is the file name, such as `a1-3-57.hbj`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -97,9 +94,9 @@ pub struct ChunkError {
     problem: &'static str,
 }
 
-fn head(build: BuildId, name: ChunkName, count: usize) -> [u8; HEAD_LEN] {
+fn head(build: BuildId, name: ChunkName, count: usize, has_names: bool) -> [u8; HEAD_LEN] {
     let mut head = [0u8; HEAD_LEN];
-    head[..8].copy_from_slice(MAGIC);
+    head[..8].copy_from_slice(if has_names { MAGIC } else { NAMELESS_MAGIC });
     head[8..24].copy_from_slice(&build.0);
     head[24..26].copy_from_slice(&name.issuer.node.as_u16().to_be_bytes());
     head[26..30].copy_from_slice(&name.issuer.boot_epoch.to_be_bytes());
@@ -109,15 +106,17 @@ fn head(build: BuildId, name: ChunkName, count: usize) -> [u8; HEAD_LEN] {
 }
 
 /// Encodes and signs a chunk. `key` must be the key that the process registered.
-pub fn seal_chunk(build: BuildId, name: ChunkName, entries: &[JournalEntry], key: &SigningKey) -> Vec<u8> {
-    assert!(entries.len() <= CHUNK_ENTRIES_MAX, "{} entries make no chunk", entries.len());
-    let mut bytes = head(build, name, entries.len()).to_vec();
-    bytes.reserve_exact(entries.len() * ENTRY_LEN + DIGEST_LEN + SIGNATURE_LEN);
+pub fn seal_chunk(build: BuildId, name: ChunkName, issues: &Issues, key: &SigningKey) -> Vec<u8> {
+    let Issues { entries, names } = issues;
+    assert!(issues.is_chunk(), "{} entries with {} bytes of names make no chunk", entries.len(), names.len());
+    let mut bytes = head(build, name, entries.len(), !names.is_empty()).to_vec();
+    bytes.reserve_exact(entries.len() * ENTRY_LEN + names.len() + DIGEST_LEN + SIGNATURE_LEN);
     for entry in entries {
         bytes.extend_from_slice(&entry.file.0.to_be_bytes());
         bytes.extend_from_slice(&entry.index.to_be_bytes());
         bytes.extend_from_slice(&entry.user.0.to_be_bytes());
     }
+    bytes.extend_from_slice(names);
     let digest = *blake3::hash(&bytes).as_bytes();
     bytes.extend_from_slice(&digest);
     bytes.extend_from_slice(&key.sign(DOMAIN, &digest).0);
@@ -131,7 +130,7 @@ pub fn open_chunk(
     bytes: &[u8],
     key: &VerifyingKey,
 ) -> Result<Vec<JournalEntry>, ChunkError> {
-    read_chunk(build, name, bytes, Some(key))
+    read_chunk(build, name, bytes, Some(key)).map(|issues| issues.entries)
 }
 
 /// Decodes a chunk. Without a key it is checked only for damage, and anybody may have written it.
@@ -140,17 +139,16 @@ pub fn read_chunk(
     name: ChunkName,
     bytes: &[u8],
     key: Option<&VerifyingKey>,
-) -> Result<Vec<JournalEntry>, ChunkError> {
+) -> Result<Issues, ChunkError> {
     let error = |problem| ChunkError { name, problem };
     let cut = || error("its length is not that of a valid chunk");
     let (content, signature) = bytes.split_last_chunk::<SIGNATURE_LEN>().ok_or_else(cut)?;
     let (content, digest) = content.split_last_chunk::<DIGEST_LEN>().ok_or_else(cut)?;
     let (found, body) = content.split_first_chunk::<HEAD_LEN>().ok_or_else(cut)?;
-    let (entries, rest) = body.as_chunks::<ENTRY_LEN>();
-    if !rest.is_empty() || CHUNK_ENTRIES_MAX < entries.len() {
-        return Err(cut());
-    }
-    if *found != head(build, name, entries.len()) {
+    let [.., c0, c1, c2, c3] = *found;
+    let count = u32::from_be_bytes([c0, c1, c2, c3]) as usize;
+    let (entries, names) = body.split_at_checked(count.saturating_mul(ENTRY_LEN)).ok_or_else(cut)?;
+    if *found != head(build, name, count, !names.is_empty()) {
         return Err(error("its header names a different chunk, build or format version"));
     }
     if blake3::hash(content).as_bytes() != digest {
@@ -163,7 +161,9 @@ pub fn read_chunk(
         index: u32::from_be_bytes([*i0, *i1, *i2, *i3]),
         user: UserId(u64::from_be_bytes(*user)),
     };
-    Ok(entries.iter().map(entry).collect())
+    let (entries, _) = entries.as_chunks::<ENTRY_LEN>();
+    let issues = Issues { entries: entries.iter().map(entry).collect(), names: names.to_vec() };
+    issues.is_chunk().then_some(issues).ok_or_else(cut)
 }
 
 /// Writes a chunk into its build's folder, atomically and durably.
@@ -186,6 +186,7 @@ mod tests {
     use world::disk::RealDisk;
 
     use super::*;
+    use crate::user::{Login, UserName};
 
     const BUILD: BuildId = BuildId([0x5a; 16]);
 
@@ -200,7 +201,7 @@ mod tests {
     fn chunk() -> (Vec<JournalEntry>, Vec<u8>) {
         let entry = |index| JournalEntry { file: FileNo(4), index, user: UserId(0x0102_0304_0506_0708) };
         let entries = vec![entry(8), entry(9)];
-        let bytes = seal_chunk(BUILD, name(), &entries, &key());
+        let bytes = seal_chunk(BUILD, name(), &entries.clone().into(), &key());
         (entries, bytes)
     }
 
@@ -218,6 +219,35 @@ mod tests {
         assert_eq!(&bytes[70..102], digest.as_bytes());
         assert_eq!(bytes.len(), 166);
         assert_eq!(open_chunk(BUILD, name(), &bytes, &key().verifying_key()), Ok(entries));
+    }
+
+    #[test]
+    fn the_bytes_of_a_chunk_with_names_are_frozen() {
+        let (entries, nameless) = chunk();
+        let ada = UserName::from_bytes(b"ada").expect("a name");
+        let mut issues = Issues::default();
+        issues.push_with_name(entries[0], Some(&ada));
+        issues.push_with_name(entries[1], None);
+        let bytes = seal_chunk(BUILD, name(), &issues, &key());
+        let content = [b"HBISSUE2", &nameless[8..70], b"\x03ada\0"].concat();
+        assert_eq!(bytes[..bytes.len() - DIGEST_LEN - SIGNATURE_LEN], content);
+
+        let logins = |bytes: &[u8]| {
+            let issues = read_chunk(BUILD, name(), bytes, Some(&key().verifying_key())).expect("sound");
+            issues.with_logins().map(|(_, login)| login).collect::<Vec<_>>()
+        };
+        assert_eq!(logins(&bytes), [Some(Login::Name(ada)), Some(Login::Number(entries[1].user))]);
+        assert_eq!(logins(&nameless), [None, None]);
+    }
+
+    #[test]
+    fn a_chunk_needs_one_name_for_each_entry_whatever_its_digest_says() {
+        let (_, nameless) = chunk();
+        for names in [&b"\0"[..], b"\0\0\0", b"\0\x04ada", b"\0\x01\xff", b"\0\x017"] {
+            let content = [b"HBISSUE2", &nameless[8..70], names].concat();
+            let bytes = [&content[..], blake3::hash(&content).as_bytes(), &[0; SIGNATURE_LEN]].concat();
+            assert!(read_chunk(BUILD, name(), &bytes, None).is_err(), "{names:?}");
+        }
     }
 
     #[test]

@@ -306,13 +306,28 @@ impl Company {
         assert_eq!(balances, paid);
     }
 
-    /// Waits until the log has an unreleased open of a user. A machine's copy gets an entry after the store.
+    /// Waits until the log has an unreleased open of a user.
     pub fn await_logged_open(&self, user: &str) {
+        self.await_logged("hbo", user);
+    }
+
+    /// Waits until the store has a journal with a win of a user, who must have a name.
+    pub fn await_logged_win(&self, user: &str) {
+        let chunk = self.await_logged("hbj", user);
+        // The treasury collects a chunk first, and then logs it with its name.
+        self.await_logged("hbo", &chunk.file_name().expect("a name").to_string_lossy());
+    }
+
+    /// Returns the first file of the records that has this text. A machine's copy gets an entry after the store.
+    fn await_logged(&self, extension: &str, text: &str) -> PathBuf {
         let folders = [Path::new(self.cluster.dir()).join("records"), self.build.join("payouts")];
-        eventually(&format!("the open of {user} is logged"), || {
+        let (file, _) = eventually(&format!("{text} is logged"), || {
             let mut files = folders.iter().flat_map(|folder| files_in(folder));
-            files.find(|(file, content)| file.extension() == Some("hbo".as_ref()) && has_text(content, user))
+            files.find(|(file, content)| {
+                file.extension() == Some(extension.as_ref()) && has_text(content, text)
+            })
         });
+        file
     }
 
     /// Exports the orders with a directory of the build, and imports a result in which the bank has paid one user.

@@ -85,6 +85,25 @@ fn a_restore_books_the_opens_that_waited_for_their_delay() {
 }
 
 #[test]
+fn a_restore_names_the_users_whose_wins_were_never_opened() {
+    const WINNERS: [&str; 3] = ["1873459921034567681", "oQx7k5Tn2L", "福娃"];
+    let mut company = Company::with_store(BackEnd::OutsideWallet);
+    company.launch_and_close_terminal("--follow");
+    let snapshot = company.save_snapshot();
+    for user in WINNERS {
+        company.cluster.ticket("a1", &company.cluster.log_in(user));
+    }
+    company.await_logged_win("福娃");
+
+    company.lose_everything();
+    let account = company.restore(&snapshot);
+    let lost = account["lost"].as_array().expect("a list");
+    let mut ids: Vec<&str> = lost.iter().filter_map(|win| win["user_id"].as_str()).collect();
+    ids.sort_unstable();
+    assert_eq!(ids, WINNERS, "{account}");
+}
+
+#[test]
 #[ignore = "long: two clusters in turn"]
 fn a_restore_knows_the_bank_files_of_a_second_copy_of_the_build_directory() {
     let mut company = Company::with_store(BackEnd::BankFiles);

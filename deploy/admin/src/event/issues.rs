@@ -26,7 +26,7 @@ use crate::connection::{CALL_WITHIN, Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, Result};
 use crate::http::{HttpClient, admin_bytes};
 
-/// Chunks that are fetched at once, and held in memory. Each has at most a megabyte.
+/// Chunks that are fetched at once, and held in memory. Each has at most three megabytes.
 const CHUNKS_PER_ROUND: usize = 32;
 
 /// Asks all nodes which processes run, and so still write their journals.

@@ -256,7 +256,8 @@ fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
             lost.iter().take(LISTED_MAX).map(row),
         ));
         if lost.iter().any(|win| !ids.0.contains_key(&win.user)) {
-            let hint = "A user of whom no open was saved is known only by the number that `user show ID -o json` gives.";
+            let hint =
+                "Without [backup], a node journals only a user's number, which `user show ID -o json` gives.";
             lines.push(hint.to_owned());
         }
     }

@@ -300,7 +300,7 @@ mod tests {
         let take = |number: u32, count: u32, signer: &SigningKey| {
             let entry = |index| JournalEntry { file: FileNo(0), index, user: UserId(7) };
             let entries: Vec<JournalEntry> = (0..count).map(entry).collect();
-            let bytes = seal_chunk(BUILD, name(number), &entries, signer);
+            let bytes = seal_chunk(BUILD, name(number), &entries.into(), signer);
             journals.take(BUILD, name(number), &bytes, &key.verifying_key()).map_err(|failure| failure.kind)
         };
         assert_eq!(take(0, 1, &other), Err(ErrorKind::Unverified));

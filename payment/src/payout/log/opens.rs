@@ -24,7 +24,7 @@ pub(super) const SUFFIX: &str = ".hbo";
 /// The format of a file of opens.
 pub const FORMAT: u8 = 1;
 const ROWS_PER_FILE: usize = 50_000;
-const CHUNKS_PER_FILE: usize = 256;
+const CHUNKS_PER_FILE: usize = 128;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Opens {

@@ -183,7 +183,8 @@ async fn a_journal_whose_key_its_node_did_not_endorse_confirms_nothing() {
         .await
         .expect("stored");
     let Opening { file, index, user, .. } = scene.test.opening(1, 1);
-    let chunk = seal_chunk(scene.test.build, name, &[JournalEntry { file, index, user }], &voters_key);
+    let chunk =
+        seal_chunk(scene.test.build, name, &vec![JournalEntry { file, index, user }].into(), &voters_key);
     publish_chunk(&RealDisk, scene.test.dir.path(), name, &chunk).expect("published");
     assert_eq!(Run::new(&scene).after(Duration::ZERO).await.unjournalled.count, 1);
     assert_released(&scene, &[], "on a voter's word").await;

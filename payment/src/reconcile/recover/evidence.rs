@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvsvr::api::Kv;
 use ticket::id::SlotNo;
-use ticket::journal::{ChunkName, read_chunk, stored_chunks};
+use ticket::journal::{ChunkName, Issues, read_chunk, stored_chunks};
 use ticket::money::{Fen, Tally};
 use ticket::sign::VerifyingKey;
 use ticket::user::Login;
-use world::UnixMs;
+use world::{NodeId, UnixMs};
 
 use super::error::RecoverError;
 use super::records::Records;
@@ -65,8 +65,10 @@ pub enum WinState {
 /// A packet that a journal gives to a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Win {
-    /// The row of an unbooked packet has neither a name nor times, because journals keep none.
+    /// The row of an unbooked packet has no times, because journals keep none.
     pub row: Row,
+    /// False if the row may lack its user's name, because neither the books nor the journal have it.
+    pub has_login: bool,
     pub state: WinState,
     /// False if the cluster has no endorsed key of the journal, as for a process that began after the snapshot.
     pub is_endorsed: bool,
@@ -215,13 +217,15 @@ impl<'a> Evidence<'a> {
         let names = names.map_err(|error| RecoverError::Damaged(format!("listing the journals: {error}")))?;
         for (done, name) in (1..).zip(&names) {
             let key = keys.get(&name.issuer);
-            let issued = self.issued(*name, key)?;
+            let issues = self.read_issues(*name, key);
+            let has_login = issues.with_logins().next().is_some_and(|(_, login)| login.is_some());
+            let issued = self.rows_of(&issues, name.issuer.node)?;
             let stored = stored_rows(self.kv(), &issued).await?;
             let is_endorsed = key.is_some();
             let mut booked = Vec::new();
             for (row, stored) in issued.into_iter().zip(stored) {
                 match stored {
-                    None => see(Win { row, state: WinState::Unbooked, is_endorsed }),
+                    None => see(Win { row, has_login, state: WinState::Unbooked, is_endorsed }),
                     Some(stored) => booked.extend(accepted_as(&Row { name: stored.name, ..row }, stored)),
                 }
             }
@@ -230,35 +234,40 @@ impl<'a> Evidence<'a> {
             for (row, purse) in booked.into_iter().zip(purses) {
                 let state =
                     if holds(purse.as_ref(), &row) { WinState::Released } else { WinState::Unreleased };
-                see(Win { row, state, is_endorsed });
+                see(Win { row, has_login: true, state, is_endorsed });
             }
             sources.progress.tell(Stage::Journals, done, Some(names.len() as u64));
         }
         Ok(())
     }
 
-    /// Returns a row for each planned packet in a chunk; none if the chunk is damaged, which reconcile reports.
-    fn issued(&mut self, name: ChunkName, key: Option<&VerifyingKey>) -> Result<Vec<Row>, RecoverError> {
+    /// Returns the content of a chunk; nothing if it is damaged, which reconcile reports.
+    fn read_issues(&self, name: ChunkName, key: Option<&VerifyingKey>) -> Issues {
         let build = self.records.manifest().build;
         let bytes = self.sources.disk.read(&name.path_in(self.sources.records.path())).unwrap_or_default();
-        let mut entries = read_chunk(build, name, &bytes, key).unwrap_or_else(|error| {
+        read_chunk(build, name, &bytes, key).unwrap_or_else(|error| {
             tracing::warn!(%error, "ignoring a journal chunk; its winners are missing from the account");
-            Vec::new()
-        });
-        entries.sort_by_key(|entry| (entry.file, entry.index));
+            Issues::default()
+        })
+    }
+
+    /// Returns a row for each planned packet that a node has issued.
+    fn rows_of(&mut self, issues: &Issues, node: NodeId) -> Result<Vec<Row>, RecoverError> {
+        let mut entries: Vec<_> = issues.with_logins().collect();
+        entries.sort_by_cached_key(|(entry, _)| (entry.file, entry.index));
         let mut rows = Vec::new();
-        for entry in entries {
+        for (entry, login) in entries {
             let Some((_, packet)) = self.records.read(entry.file, entry.index)? else { continue };
             rows.push(Row {
                 packet: packet.id,
                 user: entry.user,
-                name: None,
+                name: login.and_then(Login::name),
                 amount: packet.amount,
                 slot: packet.position.slot,
                 file: entry.file,
                 index: entry.index,
                 key: packet.key,
-                node: name.issuer.node,
+                node,
                 state: RowState::Pending,
                 issued_ms: UnixMs::default(),
                 opened_ms: UnixMs::default(),

@@ -38,7 +38,7 @@ pub struct ReplayParts<'a> {
     pub slots: BTreeSet<SlotNo>,
     /// `None` if no payer can have paid anything after the snapshot.
     pub inquiry: Option<Inquiry>,
-    /// A statement has the names that journals lack, and stands in for a bank, which cannot be asked.
+    /// A statement has the names that journals may lack, and stands in for a bank, which cannot be asked.
     pub stated: &'a StatedPayments,
     /// True if treasurers accept what cannot be explained.
     pub accept_loss: bool,

@@ -96,9 +96,9 @@ pub struct Account {
     pub was_refunded: bool,
     /// Other builds that have not caught up.
     pub still_behind: Vec<Restored>,
-    /// The ids of the lost wins' users that a logged open has.
+    /// The ids of the lost wins' users that a journal or a logged open has.
     #[serde(skip)]
-    logged_users: BTreeMap<UserId, Login>,
+    logins: BTreeMap<UserId, Login>,
 }
 
 /// The slots whose opens may be lost, each with the time until which its tickets open.
@@ -124,15 +124,20 @@ impl Account {
         changes
     }
 
-    /// Looks up the ids of the users whose wins are lost. A name is known only from another of the user's packets.
+    /// Looks up the ids of the users whose wins are lost. If a journal keeps no names, one is known only from another
+    /// of the user's packets.
     pub async fn user_ids(&self, kv: &dyn Kv) -> Result<UserIds> {
-        let users = self.lost.iter().map(|win| win.user);
+        let users = self.users_without_login().into_iter();
         let (plain, others): (BTreeSet<UserId>, BTreeSet<UserId>) =
             users.partition(|user| user.0 < PLAIN_NUMBERS);
         let mut ids = payment::trace::logins(kv, &others).await?;
         ids.extend(plain.into_iter().map(|user| (user, Login::Number(user))));
-        ids.extend(&self.logged_users);
+        ids.extend(&self.logins);
         Ok(UserIds(ids))
+    }
+
+    fn users_without_login(&self) -> BTreeSet<UserId> {
+        self.lost.iter().map(|win| win.user).filter(|user| !self.logins.contains_key(user)).collect()
     }
 
     pub(super) fn add_recovered(&mut self, recovered: Recovered, before: Sums, after: Sums) {
@@ -145,7 +150,7 @@ impl Account {
     }
 
     pub(super) async fn add_lost(&mut self, evidence: &mut Evidence<'_>, slots: &SlotsAtRisk) -> Result<()> {
-        let mut add = |Win { row, state, .. }: Win| {
+        let mut add = |Win { row, has_login, state, .. }: Win| {
             if let Some(until) = slots.get(&row.slot).filter(|_| state == WinState::Unbooked) {
                 self.lost.push(LostWin {
                     user: row.user,
@@ -153,14 +158,15 @@ impl Account {
                     fen: row.amount,
                     opens_until_ms: *until,
                 });
+                self.logins.extend(has_login.then(|| (row.user, row.login())));
             }
         };
         evidence.each_win(&mut add).await?;
         self.lost.sort_by_key(|win| (win.user, win.packet));
-        let users: BTreeSet<UserId> = self.lost.iter().map(|win| win.user).collect();
+        let users = self.users_without_login();
         if !users.is_empty() {
             let opens = evidence.logged_opens()?.into_iter().filter(|row| users.contains(&row.user));
-            self.logged_users = opens.map(|row| (row.user, row.login())).collect();
+            self.logins.extend(opens.map(|row| (row.user, row.login())));
         }
         Ok(())
     }

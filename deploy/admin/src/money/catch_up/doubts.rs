@@ -53,7 +53,7 @@ impl Survey {
         self.slots.insert(win.row.slot);
         if win.state == WinState::Unbooked {
             self.has_unbooked = true;
-            self.has_nameless |= win.row.user.0 >= PLAIN_NUMBERS;
+            self.has_nameless |= !win.has_login && win.row.user.0 >= PLAIN_NUMBERS;
         }
     }
 
