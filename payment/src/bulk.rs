@@ -1,15 +1,32 @@
-//! Bulk access to the KV: commands sent a thousand at a time, and scans over all data groups.
+//! Bulk access to the KV: commands and reads, a thousand to a call, and scans over all data groups.
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
-use kvsvr::api::{Kv, KvError};
+use kvsvr::api::{DataKey, Kv, KvError};
 
 use crate::books::Command;
 
-const COMMANDS_PER_WRITE: usize = 1_000;
-const WRITES_IN_FLIGHT: usize = 4;
+pub(crate) const COMMANDS_PER_WRITE: usize = 1_000;
+pub(crate) const WRITES_IN_FLIGHT: usize = 4;
+const KEYS_PER_READ: usize = 1_000;
+/// A busy node answers late, so one read at a time would fall behind the opens.
+const READS_IN_FLIGHT: usize = 8;
 pub(crate) const PAIRS_PER_PAGE: usize = 4_096;
+
+/// Reads keys, and returns their values in order.
+pub(crate) async fn read(kv: &dyn Kv, keys: Vec<DataKey>) -> Result<Vec<Option<Bytes>>, KvError> {
+    let mut reads = Vec::with_capacity(keys.len().div_ceil(KEYS_PER_READ));
+    for part in keys.chunks(KEYS_PER_READ) {
+        reads.push(kv.read(part.to_vec()));
+    }
+    let mut reads = stream::iter(reads).buffered(READS_IN_FLIGHT);
+    let mut values = Vec::with_capacity(keys.len());
+    while let Some(read) = reads.next().await {
+        values.extend(read?);
+    }
+    Ok(values)
+}
 
 /// Executes commands. `witness` is the key of the record that they depend on, if any. After an error some may
 /// have taken effect, and all are safe to repeat.

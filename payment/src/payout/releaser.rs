@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::stream::{self, StreamExt};
 use kvsvr::api::{Kv, KvError};
 use ticket::id::{BuildId, PacketId};
 use ticket::manifest::Manifest;
@@ -23,6 +24,7 @@ use super::log::{Addition, Entry, LogError, PayoutLog, Reviews};
 use super::purse::hold::{Hold, Review};
 use super::purse::{CREDITS_MAX, Credit, Purse, Release};
 use super::store::{self, StoreError};
+use crate::bulk::{COMMANDS_PER_WRITE, WRITES_IN_FLIGHT};
 use crate::limits::{Limits, UserCounts, kind_of};
 use crate::row::Row;
 
@@ -75,7 +77,12 @@ impl Prepared {
     pub async fn commit(self, kv: &dyn Kv) -> Result<Tally, KvError> {
         let commands: Vec<PurseCommand> =
             self.additions.into_iter().map(|addition| PurseCommand::Release(addition.release)).collect();
-        let answers = store::execute(kv, &commands).await;
+        // Each purse has one command, so their order does not matter.
+        let mut writes = Vec::new();
+        for part in commands.chunks(COMMANDS_PER_WRITE) {
+            writes.push(store::execute(kv, part));
+        }
+        let answers = stream::iter(writes).buffered(WRITES_IN_FLIGHT).concat().await;
         answers.into_iter().find_map(Result::err).map_or(Ok(self.new), Err)
     }
 }

@@ -15,7 +15,7 @@ use super::id::{HOLDS, PURSES, PurseId, sums_key};
 use super::purse::hold::{Hold, Review};
 use super::purse::{Note, NoteKind, Purse};
 use super::sums::{GroupSums, Sums};
-use crate::bulk::Walk;
+use crate::bulk::{self, Walk};
 use crate::keyspace;
 
 /// Key of the record which says that every node reads purses of format 2, and the commands that write them.
@@ -53,11 +53,7 @@ pub async fn purses(kv: &dyn Kv, ids: &[PurseId]) -> Result<Vec<Option<Purse>>, 
 
 /// Reads purses without decoding them, for a caller who goes on if one is damaged.
 pub(super) async fn read(kv: &dyn Kv, ids: &[PurseId]) -> Result<Vec<Option<Bytes>>, KvError> {
-    let mut values = Vec::with_capacity(ids.len());
-    for some in ids.chunks(PURSES_PER_CALL) {
-        values.extend(kv.read(some.iter().map(|id| id.key()).collect()).await?);
-    }
-    Ok(values)
+    bulk::read(kv, ids.iter().map(|id| id.key()).collect()).await
 }
 
 /// Reads a user's hold, which may be older than the purse.
@@ -70,10 +66,8 @@ pub async fn hold(kv: &dyn Kv, build: BuildId, login: &Login) -> Result<Option<H
 pub async fn reviews(kv: &dyn Kv, ids: &[PurseId]) -> Result<Vec<Option<Review>>, StoreError> {
     let unreadable = || StoreError::Unreadable("a user's hold".to_owned());
     let mut reviews = Vec::with_capacity(ids.len());
-    for some in ids.chunks(PURSES_PER_CALL) {
-        for stored in kv.read(some.iter().map(|id| id.hold_key()).collect()).await? {
-            reviews.push(stored.map(|bytes| Review::decode(&bytes).ok_or_else(unreadable)).transpose()?);
-        }
+    for stored in bulk::read(kv, ids.iter().map(|id| id.hold_key()).collect()).await? {
+        reviews.push(stored.map(|bytes| Review::decode(&bytes).ok_or_else(unreadable)).transpose()?);
     }
     Ok(reviews)
 }

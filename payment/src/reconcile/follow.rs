@@ -63,14 +63,15 @@ use crate::keyspace::{self, AccountKind};
 use crate::payout::log::{LogError, PayoutLog};
 use crate::payout::releaser::Releaser;
 use crate::reconcile::report::FindingKind;
-use crate::refund;
 use crate::row::Row;
+use crate::{bulk, refund};
 
 const LOOKUPS_PER_ROUND: usize = 16_384;
-const ROWS_PER_READ: usize = 1_000;
 const ROWS_PER_PAGE: usize = if cfg!(test) { 2 } else { 4_096 };
 /// Pages that a sweep reads in one round. With five rounds a second, it reads 60,000 rows a second.
 const PAGES_PER_ROUND: usize = 3;
+/// Age of a round at which its sweep reads no further page, because new winners wait for the next round.
+const SWEEP_YIELDS_AFTER: Duration = Duration::from_millis(500);
 /// Minimum time between two comparisons with the accounts, and so between the starts of two sweeps.
 const COMPARE_EVERY: Duration = Duration::from_secs(4);
 /// Time after which a sweep runs although the accounts agree, because rejected rows move no money.
@@ -231,6 +232,9 @@ impl Follower {
             }
             for _ in 0..PAGES_PER_ROUND {
                 self.sweep_page().await?;
+                if now + SWEEP_YIELDS_AFTER <= self.sources.clock.uptime() {
+                    break;
+                }
             }
             self.explain_waiting(now).await?;
             Ok(if self.sweep.is_running() { Pace::Sweeping } else { Pace::Idle })
@@ -272,15 +276,14 @@ impl Follower {
 
     /// Reads those of the packets' rows that exist.
     async fn read_rows(&self, packets: &[PacketId]) -> Result<Vec<Row>, FollowError> {
+        let keys = packets.iter().copied().map(keyspace::row).collect();
+        let values = bulk::read(&*self.sources.kv, keys).await?;
         let mut rows = Vec::new();
-        for some in packets.chunks(ROWS_PER_READ) {
-            let values = self.sources.kv.read(some.iter().copied().map(keyspace::row).collect()).await?;
-            for (packet, value) in some.iter().zip(values) {
-                match value.map(|bytes| Row::decode(*packet, &bytes)) {
-                    Some(Ok(row)) => rows.push(row),
-                    Some(Err(error)) => self.found(Stop::unreadable(error))?,
-                    None => {}
-                }
+        for (packet, value) in packets.iter().zip(values) {
+            match value.map(|bytes| Row::decode(*packet, &bytes)) {
+                Some(Ok(row)) => rows.push(row),
+                Some(Err(error)) => self.found(Stop::unreadable(error))?,
+                None => {}
             }
         }
         Ok(rows)

@@ -1,7 +1,10 @@
 //! Releasing rows into purses.
 
-use kvsvr::testing::LocalKv;
+use std::time::Duration;
+
+use kvsvr::testing::{Injector, LocalKv};
 use ticket::id::UserId;
+use tokio::time::Instant;
 use world::UnixMs;
 
 use super::*;
@@ -133,4 +136,22 @@ async fn only_a_row_of_the_same_user_and_amount_says_when_a_new_credit_was_opene
         let release = Release::sign(fixture.test.build, login(1), credits, &finance_key());
         assert_eq!(new_credits::examine(&fixture.kv, &[release]).await, Ok(expected));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn thousands_of_users_wait_for_as_few_round_trips_as_one() {
+    const LATENCY: Duration = Duration::from_millis(200);
+    let fixture = ReleaseFixture::new();
+    let slow = fixture.kv.through(Injector::slow(LATENCY));
+    let releaser = Releaser::new(&fixture.test.manifest, finance_key(), Fen::MAX);
+    let mut took = Vec::new();
+    for users in [0..1, 1..3_500] {
+        let rows = fixture.rows(&users.map(|user| (user, 1)).collect::<Vec<_>>());
+        let began = Instant::now();
+        releaser.prepare(&slow, &rows).await.expect("prepared").commit(&slow).await.expect("released");
+        took.push(began.elapsed());
+        let again = releaser.prepare(&slow, &rows).await.expect("prepared");
+        assert_eq!(again.new, Tally::default(), "each user has a purse");
+    }
+    assert_eq!(took[0], took[1]);
 }

@@ -4,6 +4,7 @@ mod amended;
 mod delay;
 mod findings;
 mod killed;
+mod slow_cluster;
 
 use kvsvr::api::Kv;
 use kvsvr::testing::Injector;
