@@ -196,7 +196,7 @@ impl Restore {
 
         tell("making the nodes' data directories");
         let controls = Controls::logged(&store)?;
-        nodes::fill_disks(&cluster, &self.file, &controls.as_latest()).await?;
+        nodes::fill_disks(&cluster, &self.file, &controls.as_latest())?;
         tell("catching up with the log");
         let nodes = LocalNodes::start(&cluster, &store, purpose).await?;
         let options =

@@ -130,11 +130,8 @@ impl PayoutLog {
 
     /// Returns the recorded reviews with their users, in no particular order. It reads one file at a time.
     pub fn reviews(&self) -> Result<impl Iterator<Item = Result<Reviews, LogError>>, LogError> {
-        Ok(self.names()?.into_iter().filter_map(move |name| match self.read(&name) {
-            Ok(Entry::Reviews(reviews)) => Some(Ok(reviews)),
-            Ok(_) => None,
-            Err(error) => Some(Err(error)),
-        }))
+        let names = self.names()?.into_iter();
+        Ok(names.filter_map(move |name| self.decoded(&name, Entry::decode_reviews).transpose()))
     }
 
     pub(crate) async fn keep(&self, entry: &Entry) -> Result<(), LogError> {
@@ -233,6 +230,17 @@ impl Entry {
             }
         }
         bytes
+    }
+
+    /// Decodes a file that may have reviews. It skips releases, which are nearly all of a log.
+    fn decode_reviews(bytes: &[u8]) -> Option<Option<Reviews>> {
+        if bytes.starts_with(&[FIRST_FORMAT, RELEASE]) {
+            return Some(None);
+        }
+        match Entry::decode(bytes)? {
+            Entry::Reviews(reviews) => Some(Some(reviews)),
+            Entry::Release { .. } | Entry::Purses(_) | Entry::Refund => Some(None),
+        }
     }
 
     fn decode(bytes: &[u8]) -> Option<Entry> {

@@ -2,7 +2,9 @@
 //!
 //! Invariant: these nodes open no port. Those of a rehearsal reach nothing outside the process.
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::thread;
 
 use access::deployed::seal_key_path;
 use admin::backup::Store;
@@ -15,10 +17,12 @@ use node::assembly::{Environment, Running, Tuning};
 use node::cluster::snapshot::{self, NewDisk};
 use node::process::storage::{RocksStorage, Storage};
 use ticket::id::BuildId;
-use world::Clock;
+use tokio::runtime::Handle;
+use world::blocking::off_the_scheduler;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
 use world::net::{MemoryNet, Net, TcpNet};
+use world::{Clock, ZoneId};
 
 use super::Purpose;
 use super::events::{directory_of, install_keys};
@@ -27,7 +31,8 @@ use crate::snapshots::SnapshotFile;
 /// Memory for the caches of all nodes together.
 const CACHES_MB: u64 = 768;
 
-pub(super) async fn fill_disks(cluster: &Cluster, file: &SnapshotFile, controls: &Controls) -> Result<()> {
+/// Writes the snapshot to the disks of all zones, with a thread for each.
+pub(super) fn fill_disks(cluster: &Cluster, file: &SnapshotFile, controls: &Controls) -> Result<()> {
     let mut disks = Vec::new();
     for node in cluster.storage_nodes() {
         let dir = &node.data_dir;
@@ -35,11 +40,20 @@ pub(super) async fn fill_disks(cluster: &Cluster, file: &SnapshotFile, controls:
         disks.push(NewDisk::mark(cluster, node, Arc::new(RealDisk), RocksStorage::default().open(dir)?)?);
     }
     let now = SystemClock::new().now();
-    for zone in cluster.zones() {
-        let restored =
-            snapshot::restore_with(file.reader()?, cluster, (&disks, zone), now, Some(controls)).await;
-        restored.context(ErrorKind::Other, format_args!("restoring zone {zone}"))?;
-    }
+    let runtime = Handle::current();
+    let fill = |zone: ZoneId| {
+        let restore = snapshot::restore_with(file.reader()?, cluster, (&disks, zone), now, Some(controls));
+        runtime.block_on(restore).context(ErrorKind::Other, format_args!("restoring zone {zone}"))
+    };
+    off_the_scheduler(|| {
+        thread::scope(|scope| {
+            let fillers: Vec<_> =
+                cluster.zones().into_iter().map(|zone| scope.spawn(move || fill(zone))).collect();
+            fillers
+                .into_iter()
+                .try_for_each(|filler| filler.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
+    })?;
     for disk in disks {
         disk.engines.log_writer.stop();
     }

@@ -14,7 +14,6 @@ use world::{NodeId, UnixMs};
 
 use super::error::RecoverError;
 use super::records::Records;
-use crate::keyspace;
 use crate::payout::id::PurseId;
 use crate::payout::log::{Addition, Entry, PayoutLog};
 use crate::payout::purse::{Credit, NoteKind, Purse};
@@ -23,8 +22,7 @@ use crate::places::Places;
 use crate::reconcile::journals::trusted_issuers;
 use crate::reconcile::{Sources, Stage};
 use crate::row::{Row, RowState};
-
-const ROWS_PER_CALL: usize = 1_000;
+use crate::{bulk, keyspace};
 
 /// The content of a payout log, compared with the books.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,12 +77,24 @@ pub struct Evidence<'a> {
     pub(super) log: PayoutLog,
     pub(super) records: Records<'a>,
     signer: VerifyingKey,
+    /// The packets that were found in purses. A purse never loses a packet, so they are not looked up again.
+    released: Places,
+    /// The log's files that a survey has found to need no replay.
+    pub(super) booked_files: BTreeSet<String>,
 }
 
 impl<'a> Evidence<'a> {
     pub fn open(sources: &'a Sources, signer: VerifyingKey) -> Result<Evidence<'a>, RecoverError> {
         let log = PayoutLog::of(sources.records.clone());
-        Ok(Evidence { sources, log, records: Records::open(sources)?, signer })
+        let records = Records::open(sources)?;
+        Ok(Evidence {
+            sources,
+            log,
+            records,
+            signer,
+            released: Places::default(),
+            booked_files: BTreeSet::new(),
+        })
     }
 
     pub(super) fn kv(&self) -> &'a dyn Kv {
@@ -92,7 +102,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Reads the whole payout log.
-    pub async fn survey(&self) -> Result<LogSurvey, RecoverError> {
+    pub async fn survey(&mut self) -> Result<LogSurvey, RecoverError> {
         let in_books = store::sums(self.kv(), self.records.manifest().build).await?.released;
         let mut survey = LogSurvey::default();
         let mut logged = Places::default();
@@ -113,6 +123,7 @@ impl<'a> Evidence<'a> {
                         survey.missing.accumulate(Tally::one(row.amount));
                         survey.slots.insert(row.slot);
                     }
+                    self.booked_files.extend(rows.is_empty().then_some(name));
                 }
                 Entry::Purses(images) => {
                     survey.exported_ms = survey.exported_ms.max(last_export(&images));
@@ -174,7 +185,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the rows of one file of the log that their users' purses lack.
     pub(super) async fn missing_rows(
-        &self,
+        &mut self,
         name: &str,
         additions: Vec<Addition>,
     ) -> Result<Vec<Row>, RecoverError> {
@@ -182,7 +193,9 @@ impl<'a> Evidence<'a> {
         let purses = store::purses(self.kv(), &ids).await?;
         let mut missing = Vec::new();
         for (Addition { release, mut rows }, purse) in additions.into_iter().zip(purses) {
-            rows.retain(|row| !holds(purse.as_ref(), row));
+            for row in rows.extract_if(.., |row| holds(purse.as_ref(), row)) {
+                self.released.insert(&row);
+            }
             if rows.is_empty() {
                 continue;
             }
@@ -209,6 +222,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Calls `see` with each packet in the journals, unless the books have rejected it or give it to another user.
+    /// A packet that was found in a purse before counts as released, whoever has it.
     pub async fn each_win(&mut self, see: &mut (dyn FnMut(Win) + Send)) -> Result<(), RecoverError> {
         let sources = self.sources;
         let build = self.records.manifest().build;
@@ -219,9 +233,12 @@ impl<'a> Evidence<'a> {
             let key = keys.get(&name.issuer);
             let issues = self.read_issues(*name, key);
             let has_login = issues.with_logins().next().is_some_and(|(_, login)| login.is_some());
-            let issued = self.rows_of(&issues, name.issuer.node)?;
-            let stored = stored_rows(self.kv(), &issued).await?;
             let is_endorsed = key.is_some();
+            let mut issued = self.rows_of(&issues, name.issuer.node)?;
+            for row in issued.extract_if(.., |row| self.released.contains(row)) {
+                see(Win { row, has_login, state: WinState::Released, is_endorsed });
+            }
+            let stored = stored_rows(self.kv(), &issued).await?;
             let mut booked = Vec::new();
             for (row, stored) in issued.into_iter().zip(stored) {
                 match stored {
@@ -232,8 +249,11 @@ impl<'a> Evidence<'a> {
             let ids: Vec<PurseId> = booked.iter().map(|row| PurseId::of(build, &row.login())).collect();
             let purses = store::purses(self.kv(), &ids).await?;
             for (row, purse) in booked.into_iter().zip(purses) {
-                let state =
-                    if holds(purse.as_ref(), &row) { WinState::Released } else { WinState::Unreleased };
+                let mut state = WinState::Unreleased;
+                if holds(purse.as_ref(), &row) {
+                    state = WinState::Released;
+                    self.released.insert(&row);
+                }
                 see(Win { row, has_login: true, state, is_endorsed });
             }
             sources.progress.tell(Stage::Journals, done, Some(names.len() as u64));
@@ -293,14 +313,11 @@ pub(super) fn accepted_as(expected: &Row, stored: Row) -> Option<Row> {
 
 /// Reads what the books have for the packets of these rows.
 pub(super) async fn stored_rows(kv: &dyn Kv, rows: &[Row]) -> Result<Vec<Option<Row>>, RecoverError> {
+    let values = bulk::read(kv, rows.iter().map(|row| keyspace::row(row.packet)).collect()).await?;
     let mut stored = Vec::with_capacity(rows.len());
-    for some in rows.chunks(ROWS_PER_CALL) {
-        let keys = some.iter().map(|row| keyspace::row(row.packet)).collect();
-        let values = kv.read(keys).await?;
-        for (row, value) in some.iter().zip(values) {
-            let decoded = value.map(|bytes| Row::decode(row.packet, &bytes)).transpose();
-            stored.push(decoded.map_err(|error| RecoverError::Damaged(error.to_string()))?);
-        }
+    for (row, value) in rows.iter().zip(values) {
+        let decoded = value.map(|bytes| Row::decode(row.packet, &bytes)).transpose();
+        stored.push(decoded.map_err(|error| RecoverError::Damaged(error.to_string()))?);
     }
     Ok(stored)
 }

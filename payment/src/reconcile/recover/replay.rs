@@ -106,7 +106,9 @@ impl<'r, 'a> Replay<'r, 'a> {
     async fn releases(&mut self) -> Result<Vec<String>, RecoverError> {
         let mut of_purses = Vec::new();
         let mut rows = Vec::new();
-        for name in self.evidence.log.names()? {
+        let mut names = self.evidence.log.names()?;
+        names.retain(|name| !self.evidence.booked_files.contains(name));
+        for name in names {
             match self.evidence.log.read(&name)? {
                 Entry::Release { additions, .. } => {
                     rows.extend(self.evidence.missing_rows(&name, additions).await?)

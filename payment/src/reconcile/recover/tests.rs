@@ -152,6 +152,9 @@ impl Fixture {
         };
         let sources = self.new.sources(Injector::default());
         let mut evidence = Evidence::open(&sources, key().verifying_key())?;
+        // A catch-up surveys first, and the replay skips what that has found in the books.
+        evidence.survey().await?;
+        evidence.each_win(&mut |_| {}).await?;
         Replay::run(&mut evidence, &parts).await
     }
 
