@@ -57,11 +57,24 @@ fn installed_bytes(meminfo: &str) -> Option<usize> {
     total.trim().strip_suffix(" kB")?.parse::<usize>().ok()?.checked_mul(1 << 10)
 }
 
-/// Returns the lowest limit of the control group (version 2) that `membership` names, and of its ancestors.
+/// Returns the lowest limit of the control groups that `membership` names, and of their ancestors.
+///
+/// A container of version 1 finds its own group at the root, although `membership` names its place on the host.
 fn limit_bytes(root: &Path, membership: &str) -> Option<usize> {
-    let group = membership.lines().find_map(|line| line.strip_prefix("0::/"))?;
-    let limit =
-        |group: &Path| fs::read_to_string(root.join(group).join("memory.max")).ok()?.trim().parse().ok();
+    membership.lines().filter_map(|line| limit_in_hierarchy(root, line)).min()
+}
+
+/// Does the same for one line, `ID:CONTROLLERS:/GROUP`. That of version 2 names no controller.
+fn limit_in_hierarchy(root: &Path, line: &str) -> Option<usize> {
+    let (_, rest) = line.split_once(':')?;
+    let (controllers, group) = rest.split_once(":/")?;
+    let file = match controllers {
+        "" => "memory.max",
+        _ if controllers.split(',').any(|name| name == "memory") => "memory.limit_in_bytes",
+        _ => return None,
+    };
+    let hierarchy = root.join(controllers);
+    let limit = |group: &Path| fs::read_to_string(hierarchy.join(group).join(file)).ok()?.trim().parse().ok();
     Path::new(group).ancestors().filter_map(limit).min()
 }
 
@@ -90,5 +103,16 @@ mod tests {
         assert_eq!(limit_bytes(root.path(), "0::/system.slice/a1\n"), Some(2_048));
         assert_eq!(limit_bytes(root.path(), "0::/\n"), Some(4_096));
         assert_eq!(installed_bytes("MemTotal:       16 kB\nMemFree: 1 kB\n"), Some(16_384));
+    }
+
+    #[test]
+    fn a_limit_of_version_1_counts_on_the_host_and_inside_a_container() {
+        let root = tempfile::tempdir().expect("a directory");
+        fs::create_dir_all(root.path().join("memory/a1")).expect("made");
+        for (group, limit) in [("memory", "4096\n"), ("memory/a1", "2048\n")] {
+            fs::write(root.path().join(group).join("memory.limit_in_bytes"), limit).expect("written");
+        }
+        assert_eq!(limit_bytes(root.path(), "4:memory:/a1\n1:cpu,cpuacct:/\n0::/\n"), Some(2_048));
+        assert_eq!(limit_bytes(root.path(), "4:memory:/docker/5e1f\n1:cpu,cpuacct:/a1\n"), Some(4_096));
     }
 }
