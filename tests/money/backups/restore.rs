@@ -89,11 +89,13 @@ fn a_restore_names_the_users_whose_wins_were_never_opened() {
     const WINNERS: [&str; 3] = ["1873459921034567681", "oQx7k5Tn2L", "福娃"];
     let mut company = Company::with_store(BackEnd::OutsideWallet);
     company.launch_and_close_terminal("--follow");
+    let [number, openid, chinese] = WINNERS;
+    let win = |user| company.cluster.ticket("a1", &company.cluster.log_in(user));
+    win(number);
     let snapshot = company.save_snapshot();
-    for user in WINNERS {
-        company.cluster.ticket("a1", &company.cluster.log_in(user));
-    }
-    company.await_logged_win("福娃");
+    win(openid);
+    win(chinese);
+    company.await_logged_win(chinese);
 
     company.lose_everything();
     let account = company.restore(&snapshot);
@@ -101,6 +103,9 @@ fn a_restore_names_the_users_whose_wins_were_never_opened() {
     let mut ids: Vec<&str> = lost.iter().filter_map(|win| win["user_id"].as_str()).collect();
     ids.sort_unstable();
     assert_eq!(ids, WINNERS, "{account}");
+    eventually("support finds the win that the snapshot lacks", || {
+        company.types(&format!("user show {chinese}")).out.contains("won and not opened").then_some(())
+    });
 }
 
 #[test]

@@ -1,22 +1,24 @@
 //! Catches the events of a restored cluster up with the backup store.
 //!
 //! ```text
-//!   for each event, the active one first:  keys and files --> catch up
+//!   for each event, the active one first:  keys, journals and files --> catch up
 //! ```
 //! Invariant: an event that cannot catch up stays held, and does not keep the others from it.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use access::deployed::build_dir;
 use access::records;
 use admin::api::ResourcesReport;
 use admin::backup::controls::Controls;
 use admin::backup::{Store, StoredBuild};
 use admin::clients;
-use admin::config::Node;
+use admin::config::{Cluster, Node};
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Reason, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event::copies;
 use admin::event::distribute::{BuildDir, was_activated};
 use admin::event::resources::ResourceDir;
@@ -25,9 +27,13 @@ use admin::money::release::Treasury;
 use admin::money::users::UserIds;
 use admin::money::{deletion, gate};
 use kvsvr::api::Kv;
+use payment::reconcile::journals::issuers;
 use serde::Serialize;
 use ticket::control::{EventRecord, EventState};
 use ticket::id::BuildId;
+use ticket::journal::stored_chunks;
+use world::blocking::off_the_scheduler;
+use world::disk::{Disk, FileBatch, RealDisk};
 use world::poll::Poll;
 
 const REASON: &str = "restored with the recovery key";
@@ -146,6 +152,7 @@ async fn restore_one(
     }
     if saved.is_some() {
         connected.cluster.nodes.iter().try_for_each(|node| install_keys(&build, node))?;
+        patiently(async || install_journals(&connected.cluster, kv, &build).await).await?;
     }
     let treasury = Treasury::connect(connected, &build).await?;
     let wanted = CatchUpOptions {
@@ -196,6 +203,30 @@ pub(super) fn install_keys(build: &BuildDir, node: &Node) -> Result<()> {
     editions.sort_by_key(|edition| edition.manifest.amendments.len());
     for edition in &editions {
         edition.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())?;
+    }
+    Ok(())
+}
+
+/// Gives each zone's first voter the logged journals that the snapshot lacks, so that support finds their wins.
+async fn install_journals(cluster: &Cluster, kv: &dyn Kv, build: &BuildDir) -> Result<()> {
+    let id = build.manifest.build;
+    let keys = issuers(kv, id).await?;
+    let logged = build.records.path();
+    let copy_to = |node: &Node| -> io::Result<()> {
+        let dir = build_dir(&node.data_dir, id);
+        let mut batch = FileBatch::new(&RealDisk);
+        let held = stored_chunks(&RealDisk, &dir)?;
+        // No node could verify the journal of a process that began after the snapshot.
+        for name in
+            stored_chunks(&RealDisk, logged)?.difference(&held).filter(|name| keys.contains_key(&name.issuer))
+        {
+            batch.add(name.path_in(&dir), RealDisk.read(&name.path_in(logged))?)?;
+        }
+        batch.flush()
+    };
+    for node in cluster.nodes.iter().filter(|node| cluster.is_voter(node.id)) {
+        off_the_scheduler(|| copy_to(node))
+            .context(ErrorKind::Other, format_args!("copying journals to {}", node.id))?;
     }
     Ok(())
 }
