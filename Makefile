@@ -10,7 +10,9 @@
 #   sim          1,000 fresh seeds and as many operators' weeks in the simulator (SIM_FLAGS="--seeds 50" for fewer)
 #   mutants      known mistakes, switched on one by one: does the simulator notice?
 #   fuzz         random bytes at every port, the log, snapshots and budgets (FUZZ_SECONDS=1800 for longer)
-#   package      hongbao.deb, a Debian package with both programs, for nodes and operators
+#   package      hongbao.deb, the same as an archive for other systems, and their checksums
+#   image        hongbao-image.tar, a container image of that package (IMAGE=NAME:TAG)
+#   test-kubernetes  install on the cluster that KUBECONFIG names, and drain a machine (IMAGE=…, see tests/README.md)
 #   verify       formatting, lints, licences, repo rules, docs, tests; changes nothing
 #   fix          what can be mended by machine
 #   bench        our own figures, as a table and as JSON; then bench-limits
@@ -28,13 +30,14 @@ WEEK_FLAGS ?= $(filter --seeds=% --jobs=%,$(subst --jobs ,--jobs=,$(subst --seed
 DRILL ?= run zone-cut-off --budget deploy/events/spring/budget.csv --script deploy/events/spring/script.toml --scheme A
 FUZZ_SECONDS ?= 60
 ONLY ?=
+IMAGE ?= hongbao:latest
 # The simulator as the tests want it: with other features of the libraries, all would be compiled twice.
 BUILD_SIM := cargo test --locked --workspace --no-run --test seeds
 # Release builds, which are shipped or measured, link our own static RocksDB, whatever `make setup` took.
 FROM_SOURCE := rocksdb=$$(deploy/setup/rocksdb.sh source) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1
 
 .PHONY: setup setup-sim setup-tests demo drill sim mutants fuzz test test-long verify verify-cheap deny fix
-.PHONY: bench bench-limits bench-peers build doc package
+.PHONY: bench bench-limits bench-peers build doc package image test-kubernetes
 
 setup:
 	@deploy/setup/system.sh
@@ -55,6 +58,10 @@ package: setup-sim
 	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
 	@$(FROM_SOURCE) cargo build --locked --release -p sim
 	@deploy/debian/build.sh $(TARGET)/release/hongbao hongbao.deb
+	@deploy/debian/archive.sh hongbao.deb
+
+image: package
+	@deploy/debian/image.sh hongbao.deb hongbao-image.tar $(IMAGE)
 
 # Not a prerequisite: `make -j` would print the forecast after the build has begun.
 demo:
@@ -87,6 +94,9 @@ test-long: setup
 ifeq ($(ONLY),)
 	@$(MAKE) --no-print-directory sim mutants SIM_FLAGS="--seeds 200"
 endif
+
+test-kubernetes: setup
+	@HONGBAO_TEST_IMAGE=$(IMAGE) deploy/setup/test.sh kubernetes
 
 verify-cheap: setup-tests
 	cargo fmt --all --check

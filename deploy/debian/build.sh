@@ -16,6 +16,7 @@ install -D -m 644 hongbao@.service hongbao-treasury.service -t "$root/usr/lib/sy
 install -D -m 644 ../alerts/hongbao.yml -t "$root/usr/share/hongbao/alerts"
 install -D -m 644 ../grafana/hongbao.json -t "$root/usr/share/hongbao/grafana"
 install -D -m 644 ../events/spring/* -t "$root/usr/share/hongbao/events/spring"
+install -D -m 644 ../events/trial/* -t "$root/usr/share/hongbao/events/trial"
 docs=$root/usr/share/doc/hongbao
 install -D -m 644 ../../LICENSE "$docs/copyright"
 ../setup/system.sh "python3  the licence notices  command -v python3"

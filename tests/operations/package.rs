@@ -48,6 +48,17 @@ fn the_package_has_the_alert_rules_and_the_dashboard() {
     }
 }
 
+#[test]
+fn the_archive_has_the_programs_the_trial_and_the_manual_and_its_checksum_holds() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    run(Command::new(here().join("../deploy/debian/archive.sh")).arg(small_package(dir.path()))).expect(0);
+    let lines = "sha256sum --check SHA256SUMS >&2; rm hongbao; tar -xvf hongbao-*-linux-*.tar.gz; hongbao/bin/hongbao";
+    let unpacked = run(Command::new("sh").args(["-ec", lines]).current_dir(dir.path())).expect(0).out;
+    for file in ["bin/hongbao-sim", "share/hongbao/events/trial/budget.csv", "docs/operating/install.md"] {
+        assert!(unpacked.contains(&format!("hongbao/{file}\n")), "{file} is missing");
+    }
+}
+
 fn read(file: &Path) -> String {
     std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
