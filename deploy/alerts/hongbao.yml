@@ -213,6 +213,14 @@ groups:
           summary: 'Finance is losing its access ({{ $labels.code }}); `hongbao status` names the fix'
           runbook: docs/operating/notices.md#tokens-and-certificates
 
+      - alert: PhonesCertificateExpires
+        expr: max(hongbao_notices{code="site_certificate_expiring"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The balancers' certificate expires within 30 days; replace it, and run `hongbao cluster apply`
+          runbook: docs/operating/notices.md#tokens-and-certificates
+
       - alert: NoticesAreUnknown
         expr: max(hongbao_serving) == 1 unless count(hongbao_notices)
         for: 15m

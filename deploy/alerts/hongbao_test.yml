@@ -239,6 +239,7 @@ tests:
       - { series: 'hongbao_notices{code="token_expiring",instance="a1"}', values: '1x40' }
       - { series: 'hongbao_notices{code="treasurers_locked_out",instance="a1"}', values: '1x40' }
       - { series: 'hongbao_notices{code="treasury_certificate_expiring",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_notices{code="site_certificate_expiring",instance="a1"}', values: '1x40' }
       - { series: 'hongbao_notices{code="follower_silent",instance="b1"}', values: '1x40' }
       - { series: 'hongbao_notices{code="backup_old",instance="b1"}', values: '1x40' }
     promql_expr_test:
@@ -252,6 +253,7 @@ tests:
           - { labels: '{alertname="TreasuryHasProblems"}', value: 1 }
           - { labels: '{alertname="BackupIsBehind"}', value: 3 }
           - { labels: '{alertname="CredentialsExpire"}', value: 3 }
+          - { labels: '{alertname="PhonesCertificateExpires"}', value: 1 }
 
   - name: a treasury that restarts, and a backup that comes a little late, fire no alert
     interval: 15s

@@ -218,6 +218,8 @@ pub(crate) fn cluster(knobs: &Knobs, nodes: &[NodeId], session_key: &SigningKey)
         nodes: nodes.iter().map(node).collect(),
         office: None,
         backup: None,
+        install: None,
+        first_start: None,
         skipped: Vec::new(),
     }
 }

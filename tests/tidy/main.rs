@@ -81,6 +81,11 @@ const CRATES: &[Crate] = &[
         allowed: "world ticket kvsvr queue access payment admin node shell",
     },
     Crate {
+        name: "installer",
+        folder: "deploy/installer",
+        allowed: "world ticket replica access payment providers admin shell treasury",
+    },
+    Crate {
         name: "lab",
         folder: "deploy/lab",
         allowed: "world ticket replica kvsvr queue access-client access payment plan providers admin node \
@@ -90,7 +95,7 @@ const CRATES: &[Crate] = &[
         name: "hongbao",
         folder: "deploy/hongbao",
         allowed: "world commit ticket replica kvsvr queue access payment sheet plan providers finance \
-                  admin node migrate judge shell monitor office treasury lab",
+                  admin node migrate judge shell monitor office treasury installer lab",
     },
     Crate {
         name: "sim",
@@ -169,6 +174,10 @@ const PURE: &[&str] = &[
     "deploy/admin/src/cluster/failover",
     "deploy/admin/src/cluster/health",
     "deploy/admin/src/cluster/placement",
+    "deploy/admin/src/cluster/readiness.rs",
+    "deploy/installer/src/plan",
+    "deploy/installer/src/ssh/fitness.rs",
+    "deploy/installer/src/kubernetes/fitness.rs",
     "deploy/node/src/process/listeners.rs",
     "deploy/node/src/event/steer",
     "deploy/node/src/span.rs",

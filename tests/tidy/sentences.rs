@@ -33,6 +33,8 @@ const READERS: &[(&str, &str)] = &[
     // Others write these texts, and offer no field.
     ("base/world/src/net/oversized.rs", "tonic"),
     ("deploy/admin/src/config.rs", "serde"),
+    ("deploy/installer/src/agent/facts.rs", "Linux"),
+    ("deploy/shell/src/tunnel.rs", "ssh"),
     ("payment/plan/src/script/syntax.rs", "toml"),
     ("payment/providers/src/wechat/answers.rs", "WeChat Pay"),
     ("sim/src/host/etcd/lease.rs", "etcd-client"),

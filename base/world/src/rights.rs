@@ -142,7 +142,7 @@ const ROWS: &[Row] = &[
     row(Admin, Unrecorded(Support), "GET", &["/v1/packets/*", "/v1/sessions", "/v1/builds/*/keys"]),
     row(Admin, Unrecorded(Support), "GET", &["/v1/builds/*/opens/*", "/v1/builds/*/wins/*", "/v1/builds/*/purses/*"]),
     // These list users, or contain all data.
-    row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
+    row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot", "/v1/payer/check"]),
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/secrets", "/v1/builds/*/backup"]),
     // The parts from which finance recovers a lost build directory.

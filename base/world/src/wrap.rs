@@ -1,11 +1,12 @@
-//! Key files that are encrypted by a command of their owner's choice: age, a KMS, or a PKCS#11 token
-//! (docs/design/security.md).
+//! Key files that are encrypted by their machine's [`Identity`], or by a command of their owner's choice: age, a KMS,
+//! or a PKCS#11 token (docs/design/security.md).
 //!
 //! ```text
 //!   a key's text --> sh -c WRAP --> the file --> sh -c UNWRAP --> the text, in memory from then on
 //! ```
 //! The file is exactly what the command wrote, so its owner can also open it without this program. People set
-//! their commands in the environment. A node's commands are in `cluster.toml`.
+//! their commands in the environment. A node's commands are in `cluster.toml`. A command to wrap keys takes
+//! precedence over an identity.
 //!
 //! Invariant: a key that is to be wrapped is never written to a file in plain text. No key appears in a
 //! command line or an error.
@@ -21,16 +22,18 @@ use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use self::command::{KeyCommand, LIMIT_VARIABLE};
+pub use self::identity::Identity;
 use crate::Clock;
 use crate::backoff::Backoff;
 use crate::clock::SystemClock;
 use crate::text::normalized;
 
 mod command;
+mod identity;
 
 /// Advice to append to the error about a key that cannot be read.
-pub const HINT: &str =
-    "if it is wrapped, set HONGBAO_UNWRAP (on a node: unwrap_command) to the command that unwraps it";
+pub const HINT: &str = "if it is wrapped, set HONGBAO_UNWRAP (on a node: unwrap_command) to the command that \
+                        unwraps it, or HONGBAO_IDENTITY to the identity that has wrapped it";
 
 /// Kind of the errors of an unwrap command. They may be temporary, for example while a KMS is down.
 pub const FAILED: io::ErrorKind = io::ErrorKind::ResourceBusy;
@@ -54,8 +57,19 @@ type Text = Zeroizing<Vec<u8>>;
 static PROCESS: LazyLock<Unwrapper> = LazyLock::new(Unwrapper::default);
 static CLOCK: LazyLock<SystemClock> = LazyLock::new(SystemClock::new);
 
+/// The keys that a process wraps with its identity. It unwraps any key with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wraps {
+    Nothing,
+    /// The keys that a person or the treasury generates or fetches.
+    OwnKeys,
+    /// The keys that a node is sent.
+    NodeKeys,
+}
+
 #[derive(Default)]
 struct Unwrapper {
+    identity: Mutex<Option<(Identity, Wraps)>>,
     node_command: Mutex<Option<String>>,
     /// Unwrapped keys by the bytes of their files. A hardware token is then touched only once, and a KMS may
     /// be down when a slot starts.
@@ -118,6 +132,16 @@ pub fn unwrap_by(command: &str) {
     *PROCESS.node_command.lock() = Some(command.to_owned());
 }
 
+/// Sets the identity of this process.
+pub fn use_identity(identity: Identity, wraps: Wraps) {
+    *PROCESS.identity.lock() = Some((identity, wraps));
+}
+
+fn identity_for(keys: Wraps) -> Option<Identity> {
+    let (identity, wraps) = PROCESS.identity.lock().clone()?;
+    (wraps == keys).then_some(identity)
+}
+
 /// Lets failed commands run again at once, because somebody may have fixed them.
 pub fn forget_failures() {
     PROCESS.failures.lock().clear();
@@ -129,6 +153,11 @@ fn variable(name: &str) -> Option<String> {
 
 /// Returns true if the person who runs this program wants keys wrapped.
 pub fn is_wanted() -> bool {
+    has_command() || identity_for(Wraps::OwnKeys).is_some()
+}
+
+/// Returns true if that person has set a command to wrap them.
+pub fn has_command() -> bool {
     variable(WRAP_VARIABLE).is_some()
 }
 
@@ -156,6 +185,9 @@ pub fn wrapped_by(command: Option<&str>, text: &str) -> io::Result<Text> {
 /// Returns the file content for a key of the person who runs this program. Fails unless that person can
 /// unwrap it again.
 pub fn wrapped(text: &str) -> io::Result<Text> {
+    if let Some(identity) = identity_for(Wraps::OwnKeys).filter(|_| !has_command()) {
+        return identity.wrap(text.as_bytes()).map(Zeroizing::new);
+    }
     let file = wrapped_by(variable(WRAP_VARIABLE).as_deref(), text)?;
     if *unwrapped(&file)? != text.as_bytes() {
         let what = format!("{UNWRAP_VARIABLE} does not give back what {WRAP_VARIABLE} wraps: set both");
@@ -164,8 +196,25 @@ pub fn wrapped(text: &str) -> io::Result<Text> {
     Ok(file)
 }
 
-/// Returns the text of a key file. If the file is plain, or no command is set, it is only [`normalized`].
+/// Returns the file content for a key that this process, a node, was sent.
+pub fn wrapped_on_arrival(file: Vec<u8>) -> io::Result<Vec<u8>> {
+    match identity_for(Wraps::NodeKeys) {
+        Some(identity) if is_plain(&file) => identity.wrap(&Zeroizing::new(file)),
+        _ => Ok(file),
+    }
+}
+
+/// Returns the text of a key file, if the identity of this process has wrapped it.
+pub fn opened_by_identity(file: &[u8]) -> Option<Text> {
+    let (identity, _) = PROCESS.identity.lock().clone()?;
+    identity.open(file).map(|text| normalized(&text))
+}
+
+/// Returns the text of a key file. If the file is plain, or nothing can unwrap it, it is only [`normalized`].
 pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
+    if let Some(text) = opened_by_identity(file) {
+        return Ok(text);
+    }
     match command_for(file)? {
         Some(mut command) => PROCESS.open(&mut command, file, &*CLOCK),
         None => Ok(normalized(file)),

@@ -183,6 +183,13 @@ pub struct MachineReport {
     pub plain_keys: usize,
 }
 
+/// The outcome of a payer's own call to the back end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PayerCheck {
+    /// `None` if the back end has answered, and each side accepts the other's signature.
+    pub problem: Option<String>,
+}
+
 /// Certificates to revoke. The node that handles the request sets the time of each revocation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -7,4 +7,5 @@ pub mod membership;
 pub mod moves;
 pub mod nodes;
 pub mod placement;
+pub mod readiness;
 pub mod zone;

@@ -5,8 +5,10 @@
 
 mod backup;
 pub mod edit;
+mod first_start;
 pub mod former;
 mod groups;
+mod install;
 mod node;
 mod office;
 mod payout;
@@ -26,9 +28,11 @@ use world::subject::{NodeRole, is_name};
 use world::{GroupId, NodeId, ZoneId, wrap};
 
 pub use self::backup::{BUCKET_KEYS_FILE, Backup, Location};
+pub use self::first_start::{FIRST_LOGIN, FIRST_TREASURERS_MAX, FirstStart, check_login_url};
 pub use self::groups::{
     CONTROL_GROUP, DATA_GROUPS_MAX, GroupList, PARTITIONS_MAX, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name,
 };
+pub use self::install::{Install, Kubernetes, SITE};
 pub use self::node::{Node, all_roles};
 pub use self::office::{OFFICE, Office};
 pub use self::raft::Raft;
@@ -84,6 +88,12 @@ pub struct Cluster {
     /// The store for the log and the backups. Without it, build directories keep the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
+    /// The machines and services that `hongbao cluster apply` looks after, beside the nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub install: Option<Install>,
+    /// The login service and the treasurers of a new cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_start: Option<FirstStart>,
     #[serde(rename = "node")]
     pub nodes: Vec<Node>,
     /// Written by `hongbao kv log skip`. An entry must stay once a node has started with it.
@@ -240,6 +250,8 @@ impl Cluster {
         self.check_keys()?;
         self.check_office()?;
         self.backup.iter().try_for_each(Backup::validate)?;
+        self.first_start.iter().try_for_each(FirstStart::validate)?;
+        self.check_install()?;
         if self.disk_mark().is_empty() || self.disk_mark().len() > 128 {
             return Err(
                 "the cluster's id, or its name if it has no id, must be 1 to 128 bytes long".to_owned()
@@ -320,11 +332,13 @@ impl Cluster {
     }
 
     /// Returns the digest of the settings that must be equal on every machine: everything but paths, the
-    /// office, and the lists of groups, which change while the nodes run.
+    /// office, the installation, the first start, and the lists of groups, which change while the nodes run.
     pub fn digest(&self) -> Digest {
         let mut same =
             Cluster { tls_dir: None, admin_token_file: None, history_key_file: None, ..self.clone() };
         same.office = None;
+        same.install = None;
+        same.first_start = None;
         same.backup = self.backup.as_ref().map(Backup::shared);
         same.nodes.iter_mut().for_each(|node| *node = node.shared());
         same.payout.iter_mut().for_each(|payout| payout.ca_file = None);

@@ -10,6 +10,7 @@ mod lists;
 mod machines;
 mod nodes;
 mod notices;
+pub mod omissions;
 mod people;
 mod placement;
 pub mod warnings;
@@ -27,19 +28,20 @@ use world::text::grouped;
 use world::{NodeId, UnixMs};
 
 pub use self::checks::{Checks, Line, Verdict};
-use self::checks::{answered, of_nodes, warning};
+use self::checks::{Finding, answered, of_nodes, warning};
 use self::machines::check_machines;
 use self::nodes::{check_programs, check_reports, check_zones, idle};
 use self::notices::{check_notices, token_warnings};
-use self::people::treasurers;
+use self::omissions::{Omission, Provided};
+use self::people::{treasurers, valid_treasurers};
 use self::warnings::{Answer, majority_warning, payout_warnings};
 use crate::api::program::Program;
-use crate::api::{Duty, KeysReport, NodeReport, ResourcesReport, ZoneHealth, ZonesReport};
+use crate::api::{Duty, KeysReport, NodeReport, ResourcesReport, SessionsReport, ZoneHealth, ZonesReport};
 use crate::clients;
 use crate::cluster::health::{self, Judgements};
 use crate::cluster::moves;
 use crate::cluster::nodes::{NODES_PATH, NodesReport, settings};
-use crate::config::{Cluster, Node};
+use crate::config::{Cluster, FIRST_TREASURERS_MAX, Node};
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::Result;
 use crate::event::names::{SponsorCodes, event_name};
@@ -73,7 +75,12 @@ pub fn examine<'a>(
     roster: Option<Roster>,
 ) -> LocalBoxFuture<'a, Checks> {
     Box::pin(async move {
-        let (checks, _) = Box::pin(run_checks(connected, caller, roster)).await;
+        let (mut checks, zones) = Box::pin(run_checks(connected, caller, roster)).await;
+        let is_real = connected.cluster.tls_dir.is_some() && !caller.file.is_dev();
+        if is_real && zones.values().any(|zone| zone.can(Duty::Vote)) {
+            let found = Box::pin(omissions(connected, caller.now)).await;
+            checks.add_asked("setup", "the cluster has all that real money needs", found);
+        }
         checks
     })
 }
@@ -126,6 +133,24 @@ async fn run_checks(connected: &Connected, caller: &Caller, roster: Option<Roste
         }
     }
     (checks, zones)
+}
+
+/// Names what the cluster lacks for real money. Notices name a missing back end, and a treasury that is down.
+async fn omissions(connected: &Connected, now: UnixMs) -> Result<Vec<Finding>> {
+    let cluster = &connected.cluster;
+    let SessionsReport { record, .. } = connected.get("/v1/sessions").await?;
+    let people = connected.get("/v1/people").await?;
+    let provided = Provided {
+        has_login: !record.issuers.is_empty()
+            || record.keys.len() > 1
+            || !record.keys.contains_key("cluster.toml"),
+        has_edge_certificate: cluster.tls_dir.as_ref().is_some_and(|tls| tls.join("edge.crt").exists()),
+        has_treasury: cluster.backup.is_some(),
+        has_treasurers: cluster.treasurers == 1 || valid_treasurers(&people, now) >= FIRST_TREASURERS_MAX,
+    };
+    let found =
+        Omission::all(cluster, provided).into_iter().filter(|omission| *omission != Omission::BackEnd);
+    Ok(found.map(|omission| warning(omission.describe().to_owned())).collect())
 }
 
 /// Checks these nodes' lists of nodes. Returns those whose settings are the file's, with what they have learned.

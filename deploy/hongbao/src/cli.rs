@@ -38,6 +38,7 @@ mod plan_init;
 mod queue;
 mod resource;
 mod rules;
+mod serve;
 mod session;
 mod slot;
 mod snapshot;
@@ -59,13 +60,13 @@ use std::time::Duration;
 
 use admin::api::Step;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use lab::demo::DemoArgs;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
+use shell::options::Target;
 use shell::output::Format;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
-use world::NodeId;
 use world::text::Language;
 
 const LOG_VARIABLE: &str = "HONGBAO_LOG";
@@ -99,25 +100,14 @@ enum Command {
     /// Start and stop a three-zone cluster on this machine
     #[command(subcommand)]
     Dev(lab::dev::DevCommand),
-    /// Create a cluster for several machines, and pack a bundle for each
+    /// Describe a cluster for several machines, and install or update it on them
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Add nodes to a running cluster, and remove them
     #[command(subcommand)]
     Node(nodes::NodeCommand),
     /// Run one node
-    Serve {
-        /// Path of cluster.toml
-        #[arg(long, env = "HONGBAO_CLUSTER")]
-        cluster: PathBuf,
-        /// Name of this node in that file
-        #[arg(long)]
-        node: NodeId,
-        /// Accept connections without TLS, and start without an admin token. Anyone who can reach the ports
-        /// has full access
-        #[arg(long)]
-        insecure: bool,
-    },
+    Serve(serve::Serve),
     /// Check a budget and a script, and build the packets from them
     #[command(subcommand)]
     Plan(plan::PlanCommand),
@@ -264,6 +254,10 @@ pub fn main() -> ExitCode {
     let fail = |failure: &OpError| shell::failure::report(failure, cli.output);
     shell::hint::Invocation::of(Cli::command, &matches).install();
     shell::language::choose(cli.lang);
+    // Services have identities of their own.
+    if !matches!(cli.command, Command::Serve(_) | Command::Treasury(_)) {
+        shell::identity::adopt_persons(&target_of(&matches));
+    }
     let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {
         Ok(filter) => filter,
         Err(failure) => return fail(&failure),
@@ -278,7 +272,7 @@ pub fn main() -> ExitCode {
         .log_internal_errors(false);
     // Only a service's log is read later.
     match cli.command {
-        Command::Serve { .. } | Command::Treasury(_) => log.init(),
+        Command::Serve(_) | Command::Treasury(_) => log.init(),
         _ => log.without_time().init(),
     }
     let runtime = world::blocking::runtime();
@@ -291,6 +285,15 @@ pub fn main() -> ExitCode {
         code
     });
     outcome.unwrap_or_else(|failure| fail(&failure))
+}
+
+/// Returns the cluster that the command names by its options.
+fn target_of(mut matches: &ArgMatches) -> Target {
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let path = |id: &str| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
+    Target { dir: path("dir"), cluster: path("cluster") }
 }
 
 /// Returns the definition of the whole command line, with its help.
@@ -329,7 +332,7 @@ fn log_filter(wish: Option<OsString>, default: &str) -> Result<EnvFilter> {
 
 fn default_log(command: &Command) -> &'static str {
     match command {
-        Command::Serve { .. } | Command::Treasury(_) => "info,openraft=error",
+        Command::Serve(_) | Command::Treasury(_) => "info,openraft=error",
         // A restore runs nodes, whose starts and stops are no news.
         Command::Backup(_) => "error,openraft=off,admin=warn,payment::reconcile=warn,treasury=warn",
         _ => "warn,openraft=error",
@@ -343,9 +346,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Dev(command) => lab::dev::run(command, format).await,
         Command::Cluster(command) => cluster::run(command, format).await,
         Command::Node(command) => Box::pin(nodes::run(command, format)).await,
-        Command::Serve { cluster, node, insecure } => {
-            Box::pin(node::run_with(&cluster, node, insecure, Some(office::site))).await
-        }
+        Command::Serve(args) => Box::pin(args.run()).await,
         Command::Plan(command) => Box::pin(plan::run(command, format)).await,
         Command::Drill { words } => drill::run(&words, format),
         Command::Key(command) => key::run(command, format).await,

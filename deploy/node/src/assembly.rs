@@ -83,6 +83,7 @@ pub struct Running {
     writer: LogWriter,
     services: Services,
     failures: mpsc::Receiver<OpError>,
+    context: Arc<AdminContext>,
 }
 
 impl Running {
@@ -164,7 +165,7 @@ impl Running {
         let background = Background { timekeeper, first_records, is_confirmed, is_drained, close_ports };
         let kv = groups.first.map(|first| first.kv);
         background.start(&mut services.tasks, (&context, kv.clone()), &node, &environment);
-        Ok(Running { clock: clock(), host, access, payments, payer, kv, writer, services, failures })
+        Ok(Running { clock: clock(), host, access, payments, payer, kv, writer, services, failures, context })
     }
 
     /// Serves the office, which closes together with the admin port.
@@ -172,6 +173,10 @@ impl Running {
         if let Some((node_access, port)) = self.services.office.take() {
             self.services.tasks.serve(incoming, site(node_access), *port);
         }
+    }
+
+    pub(crate) fn context(&self) -> &Arc<AdminContext> {
+        &self.context
     }
 
     /// Returns the host of this node's Raft groups, for tools and the simulator.

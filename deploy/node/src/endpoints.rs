@@ -179,6 +179,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["certificates", "revoked"] => json(pki::revoked(kv).await?),
         ["builds", ..] => Box::pin(read_build(admin, words)).await,
         ["payouts"] => json(payouts::report(admin).await?),
+        ["payer", "check"] => json(Box::pin(payouts::check(admin)).await?),
         ["watch"] => json(Box::pin(watch::report(admin)).await?),
         ["packets", id] => json(support::packet(admin, parse(id)?).await?),
         ["event"] => json(record::report(admin).await?),

@@ -5,6 +5,7 @@ mod activity;
 pub(crate) mod machine;
 pub(crate) mod metrics;
 pub(crate) mod payouts;
+pub(crate) mod probes;
 pub mod program;
 pub(crate) mod readiness;
 pub(crate) mod survey;

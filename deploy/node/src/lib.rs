@@ -40,11 +40,24 @@ use world::net::{Net, TcpNet, Tls, TlsNet, UserThreads};
 use world::subject::{NodeRole, Subject};
 
 use crate::assembly::{Environment, Running, Tuning};
+use crate::health::probes::Probes;
 pub use crate::process::secrets::protect;
 use crate::process::storage::RocksStorage;
 
 /// Maximum number of nodes whose names are looked up at once at the start.
 const LOOKUPS_MAX: usize = 32;
+
+/// The choices of a node's process that `cluster.toml` does not have.
+#[derive(Clone, Copy, Default)]
+pub struct ServeOptions {
+    /// True if the node may start without certificates or an admin token, and accept connections without TLS.
+    pub insecure: bool,
+    /// The office's pages, for a node that serves it.
+    pub site: Option<office::Site>,
+    pub probe_port: Option<u16>,
+    /// True if the data lies on a container's volume, whose files another user id may own.
+    pub is_on_volume: bool,
+}
 
 /// Runs one node until it is told to stop. Only an `insecure` node starts without certificates or an admin
 /// token, or accepts connections without TLS.
@@ -59,8 +72,13 @@ pub async fn run_with(
     insecure: bool,
     site: Option<office::Site>,
 ) -> Result<()> {
+    serve(Cluster::load(cluster_file)?, id, ServeOptions { insecure, site, ..ServeOptions::default() }).await
+}
+
+/// Works like [`run`], for a cluster that is loaded.
+pub async fn serve(cluster: Cluster, id: NodeId, options: ServeOptions) -> Result<()> {
+    let ServeOptions { insecure, site, probe_port, is_on_volume } = options;
     health::metrics::count_panics();
-    let cluster = Cluster::load(cluster_file)?;
     if let Some(command) = &cluster.node(id)?.unwrap_command {
         world::wrap::unwrap_by(command);
     }
@@ -84,7 +102,16 @@ pub async fn run_with(
         format!("there is no admin token, so {why}: {hint}")
     })?;
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
-    secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
+    secrets.into_iter().flatten().try_for_each(|path| protect(path))?;
+    match protect(&cluster.node(id)?.data_dir) {
+        // Only the owner can change a mode, and only this container mounts the volume.
+        Err(error) if is_on_volume => tracing::warn!(%error, "the volume belongs to another user"),
+        protected => protected?,
+    }
+    let probes = match probe_port {
+        Some(port) => Some(Probes::open(cluster.node(id)?, port).await?),
+        None => None,
+    };
     world::background::spawn(Box::pin(look_up(cluster.nodes.clone())));
     let environment = real_environment(cluster.node(id)?, tls)?;
     let mut terminate = signal(SignalKind::terminate()).context(ErrorKind::Other, "listening for SIGTERM")?;
@@ -98,6 +125,9 @@ pub async fn run_with(
     };
     if let Some((incoming, site)) = office {
         running.serve_office(incoming, site);
+    }
+    if let Some(probes) = probes {
+        probes.attach(running.context());
     }
     tracing::info!(node = %id, "started");
     let ended = tokio::select! {

@@ -13,9 +13,11 @@
 //!           a1.crt  a1.key                  a1's own
 //!           edge.crt  edge.key              optional; for nodes that users call
 //!           office.crt  office.key      optional; for nodes that serve the office
+//!           site.crt  site.key              optional; for the balancers
 //!           treasury.crt  treasury.key      for the treasury
 //!           person.crt  person.key          stay here: they are the operator's
 //!   DIR/a1/                                 a1's own: secrets of builds; where a1 runs, all its data
+//!   DIR/applied.json                        stays here: what `cluster apply` has installed
 //!   DIR/a1.tar                              a1's bundle: the parts above that are for a1
 //!   DIR/treasury.tar                        the treasury's bundle, if there is a backup store
 //! ```
@@ -35,7 +37,9 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use admin::cluster::placement::spread;
-use admin::config::{Cluster, Kv, Listeners, Node, OFFICE, Office, PERSON, Queue, TREASURY, all_roles};
+use admin::config::{
+    Cluster, FirstStart, Install, Kv, Listeners, Node, Office, PERSON, Queue, TREASURY, all_roles,
+};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::{self, Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
@@ -44,9 +48,10 @@ use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk};
 use world::{NodeId, rng, wrap};
 
-use ports::Ports;
+pub use self::bundle::{NODE_USER, TREASURY_USER};
+use self::ports::Ports;
+use crate::bundle::CLUSTER_FILE;
 
-const CLUSTER_FILE: &str = "cluster.toml";
 pub const SECRETS: &str = "secrets";
 const ADMIN_TOKEN: &str = "secrets/admin.token";
 const HISTORY_KEY: &str = "secrets/history.key";
@@ -56,8 +61,8 @@ pub const CERTIFICATE_DAYS: u32 = 365;
 const PAYOUT_EXAMPLE: &str = r#"
 # Without [payout], winners are credited in the books and nobody is paid. To pay them, give one node in each zone
 # the role payer beside its others: roles = ["voter", "control", "access", "opener", "settler", "payer"]
-# Then fill in this table, and run `hongbao tls issue`, `payout check` with a test user as --payee, and
-# `hongbao cluster bundle`. Only the payers' bundles get the files that it names.
+# Then fill in this table, and run `payout check` with a test user as --payee, and `hongbao cluster apply`.
+# Only the payers' bundles get the files that it names.
 #
 # [payout]
 # backend = "wallet"                        # or "file", "alipay", "wechat"
@@ -85,11 +90,21 @@ pub struct Shape {
     /// True if every node with the role voter gets a share of the groups.
     pub spreads: bool,
     pub office: Option<Office>,
+    pub install: Option<Install>,
+    pub first_start: Option<FirstStart>,
 }
 
 impl From<Vec<Node>> for Shape {
     fn from(nodes: Vec<Node>) -> Shape {
-        Shape { nodes, kv: Kv::default(), queue: Queue::default(), spreads: false, office: None }
+        Shape {
+            nodes,
+            kv: Kv::default(),
+            queue: Queue::default(),
+            spreads: false,
+            office: None,
+            install: None,
+            first_start: None,
+        }
     }
 }
 
@@ -170,8 +185,14 @@ impl ClusterDir {
     }
 
     /// Returns the cluster that [`ClusterDir::create`] would describe for production. It writes nothing.
-    pub fn try_create(dir: &Path, name: &str, shape: Shape, treasurers: u8) -> Result<Cluster> {
-        let Described { cluster, .. } = describe(dir, name, shape, treasurers, None, false)?;
+    pub fn try_create(
+        dir: &Path,
+        name: &str,
+        shape: Shape,
+        treasurers: u8,
+        payout: Option<Settings>,
+    ) -> Result<Cluster> {
+        let Described { cluster, .. } = describe(dir, name, shape, treasurers, payout, false)?;
         pki::check_cluster_name(name)?;
         Ok(cluster)
     }
@@ -195,6 +216,16 @@ impl ClusterDir {
 
     pub fn cluster_file(&self) -> PathBuf {
         self.dir.join(CLUSTER_FILE)
+    }
+
+    /// Returns the file in which `cluster apply` records what it has installed.
+    pub fn applied_file(&self) -> PathBuf {
+        self.dir.join("applied.json")
+    }
+
+    /// Returns true if `cluster apply` installs this cluster, so that nobody needs its bundles as files.
+    pub fn is_applied(&self, cluster: &Cluster) -> bool {
+        cluster.install.is_some() || self.applied_file().exists()
     }
 
     pub fn session_key_file(&self) -> PathBuf {
@@ -239,6 +270,10 @@ impl ClusterDir {
         if cluster.backup.is_some() {
             self.issue_to_treasury(authority, days)?;
         }
+        self.issue_to_operator(authority, days, wraps)
+    }
+
+    pub fn issue_to_operator(&self, authority: &Authority, days: u32, wraps: bool) -> Result<()> {
         let operator = Subject::Person { name: "operator".to_owned(), role: PersonRole::Treasurer };
         let issued = authority.issue(&operator, &[], days)?;
         let key = own_file(&issued.key_pem, wraps)?;
@@ -255,14 +290,17 @@ impl ClusterDir {
 
     pub fn issue_to(&self, node: &Node, authority: &Authority, days: u32) -> Result<()> {
         let issued = authority.issue(&node.subject(), &node.hosts(), days)?;
-        let key = file_for(node, &issued.key_pem)?;
+        // A machine that wraps its own keys gets this one plain, so here the operators' identity wraps it.
+        let is_wrapped_here = node.wrap_command.is_none() && wrap::is_wanted() && !wrap::has_command();
+        let key =
+            if is_wrapped_here { own_file(&issued.key_pem, true)? } else { file_for(node, &issued.key_pem)? };
         issued.install_as(&key, &self.certificates(), &node.id.to_string(), &authority.certificate_pem())
     }
 
-    /// Stores a certificate that the staff's browsers trust, with its key, for the next bundles.
-    pub fn install_office_certificate(&self, chain: &[u8], key: &str) -> Result<()> {
+    /// Stores a certificate that browsers trust, with its key, for the next bundles. `name` is that of its files.
+    pub fn install_certificate(&self, name: &str, chain: &[u8], key: &str) -> Result<()> {
         for (extension, content) in [("key", &*own_file(key, true)?), ("crt", chain)] {
-            let file = self.certificates().join(OFFICE).with_extension(extension);
+            let file = self.certificates().join(name).with_extension(extension);
             RealDisk
                 .publish(&file, content)
                 .context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
@@ -299,7 +337,7 @@ fn describe(
     let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
     let session = key()?;
     let resource = key()?;
-    let Shape { nodes, kv, queue, spreads, office } = shape;
+    let Shape { nodes, kv, queue, spreads, office, install, first_start } = shape;
     let mut cluster = Cluster {
         name: name.to_owned(),
         id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
@@ -316,6 +354,8 @@ fn describe(
         payout,
         office,
         backup: None,
+        install,
+        first_start,
         nodes,
         skipped: Vec::new(),
     };

@@ -10,10 +10,12 @@
 pub mod pipes;
 
 pub mod approval;
+pub mod bundle;
 pub mod cluster_dir;
 pub mod exit;
 pub mod failure;
 pub mod hint;
+pub mod identity;
 pub mod instant;
 pub mod language;
 pub mod login;
@@ -23,3 +25,4 @@ pub mod options;
 pub mod output;
 pub mod planner;
 pub mod progress;
+pub mod tunnel;

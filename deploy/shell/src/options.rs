@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::cluster::discovery::discover;
-use admin::config::Cluster;
+use admin::config::{Cluster, PERSON};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::{BuildDir, was_activated};
@@ -15,10 +15,10 @@ use ticket::sign::SigningKey;
 use tokio::runtime::Handle;
 use world::blocking::off_the_scheduler;
 use world::disk::{Disk, RealDisk};
-use world::net::TcpNet;
+use world::net::{Net, TcpNet, TlsNet};
 
 use crate::cluster_dir::ClusterDir;
-use crate::{hint, names};
+use crate::{hint, names, tunnel};
 
 /// Variable that names the cluster's directory if neither `--dir` nor `--cluster` is given.
 pub const DIR_VARIABLE: &str = "HONGBAO_DIR";
@@ -51,16 +51,7 @@ impl Target {
 
     /// Returns a client of the file's nodes, with the caller's certificate and token.
     pub fn connect_as_configured(&self) -> Result<Connected> {
-        let mut cluster = self.cluster()?;
-        if let Some(file) = std::env::var_os(TOKEN_VARIABLE).filter(|file| !file.is_empty()) {
-            cluster.admin_token_file = Some(file.into());
-        } else if cluster.tls_dir.is_some() {
-            // Everybody has the same cluster.toml, but few have the token that it names. The certificate
-            // identifies the others.
-            cluster.admin_token_file.take_if(|file| RealDisk.load(file).is_err());
-        }
-        let net = cluster.net()?;
-        Connected::to(cluster, net, &RealDisk)
+        connect_to(self.cluster()?)
     }
 
     /// Returns the words that make another command in this shell find the same cluster, from any directory.
@@ -124,6 +115,27 @@ impl Target {
         let path = |name| variable(name).filter(|path| !path.is_empty()).map(PathBuf::from);
         (path(DIR_VARIABLE), path(CLUSTER_VARIABLE))
     }
+}
+
+/// Returns a client of a cluster's nodes, with the caller's certificate and token.
+pub fn connect_to(mut cluster: Cluster) -> Result<Connected> {
+    if let Some(file) = std::env::var_os(TOKEN_VARIABLE).filter(|file| !file.is_empty()) {
+        cluster.admin_token_file = Some(file.into());
+    } else if cluster.tls_dir.is_some() {
+        // Everybody has the same cluster.toml, but few have the token that it names. The certificate
+        // identifies the others.
+        cluster.admin_token_file.take_if(|file| RealDisk.load(file).is_err());
+    }
+    let net = net_to(&cluster)?;
+    Connected::to(cluster, net, &RealDisk)
+}
+
+/// Returns the network over which commands reach the nodes, with the caller's certificate. Only a cluster with
+/// `[install]` has tunnels.
+pub fn net_to(cluster: &Cluster) -> Result<Arc<dyn Net>> {
+    let tls = cluster.tls(PERSON, false)?;
+    let dialler = if cluster.install.is_some() { tunnel::dialler(cluster) } else { Arc::new(TcpNet) };
+    Ok(TlsNet::over(dialler, tls))
 }
 
 /// Loads a build directory or, if amendments have replaced it, the one in force. It blocks as

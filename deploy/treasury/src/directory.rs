@@ -148,7 +148,7 @@ fn pack_file(cluster: &Cluster, name: String, path: &Path) -> Result<PackedFile>
 }
 
 /// Writes a file with its folder. A secret is wrapped if this person wraps keys.
-pub(crate) fn write_file(path: &Path, content: &[u8], is_secret: bool) -> Result<()> {
+pub fn write_file(path: &Path, content: &[u8], is_secret: bool) -> Result<()> {
     let doing = format!("writing {}", path.display());
     let wrapped = is_secret.then(|| wrap::wrapped(&String::from_utf8_lossy(content)));
     let wrapped = wrapped.transpose().context(ErrorKind::Other, &doing)?;

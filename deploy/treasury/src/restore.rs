@@ -138,6 +138,10 @@ impl Restore {
             Store::new(Arc::clone(&objects), recovery_key.store_key(), &backup, Arc::new(RealDisk), "");
         reader.read_all().await?;
         let packed = PackedDirectory::fetch(&reader, &recovery_key).await?;
+        // As `cluster init` did, and before the builds' keys are fetched.
+        if packed.cluster()?.install.is_some() {
+            shell::identity::wrap_own_keys()?;
+        }
         let (snapshot, file, contents) = choose_snapshot(&reader, snapshot, SystemClock::new().now()).await?;
         fetch_builds(&reader).await?;
         let dir = dir.to_owned();

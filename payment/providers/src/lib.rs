@@ -15,6 +15,7 @@ pub mod wechat;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use payment::payout::provider::Provider;
 use payment::payout::settings::{Backend, Settings};
 
@@ -59,6 +60,15 @@ impl Client {
                 return Err(SetupError(why.to_owned()));
             }
         })
+    }
+
+    /// Checks that the back end answers, and that each side accepts the other's signature. It pays nothing.
+    pub fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        match self {
+            Client::Wallet(wallet) => Box::pin(wallet.check()),
+            Client::Alipay(alipay) => Box::pin(alipay.check()),
+            Client::Wechat(wechat) => Box::pin(wechat.check()),
+        }
     }
 }
 

@@ -16,6 +16,11 @@ pub fn owner(disk: &dyn Disk, dir: &Path) -> Result<Option<NodeId>, IdentityErro
     Ok(load(disk, &dir.join(FILE_NAME))?.map(|kept| kept.node))
 }
 
+/// Returns the id of the cluster that a data directory belongs to, or `None` if no node has used it.
+pub fn cluster(disk: &dyn Disk, dir: &Path) -> Result<Option<String>, IdentityError> {
+    Ok(load(disk, &dir.join(FILE_NAME))?.map(|kept| kept.cluster))
+}
+
 /// Checks that `dir` and its engines are this node's complete disk, and returns its member.
 pub(crate) fn member(
     disk: &dyn Disk,

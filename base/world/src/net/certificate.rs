@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -21,6 +22,8 @@ pub struct Certificate {
     pub der: Vec<u8>,
     /// URIs that name its holder.
     pub names: Vec<String>,
+    /// The host names and IP addresses for which it is valid.
+    pub hosts: Vec<String>,
     pub expires: UnixMs,
     /// Digest by which the certificate is revoked. It covers only the signed part, because that part can have
     /// more than one valid signature.
@@ -38,7 +41,7 @@ impl Certificate {
     pub(super) fn read(der: &[u8]) -> io::Result<Certificate> {
         let (_, parsed) = parse_x509_certificate(der).map_err(|error| unreadable(&error))?;
         let names = parsed.subject_alternative_name().map_err(|error| unreadable(&error))?;
-        let names = names.into_iter().flat_map(|names| &names.value.general_names);
+        let names = names.iter().flat_map(|names| &names.value.general_names);
         let uri = |name: &GeneralName<'_>| match name {
             GeneralName::URI(uri) => Some((*uri).to_owned()),
             _ => None,
@@ -46,7 +49,8 @@ impl Certificate {
         let expires_s = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
         Ok(Certificate {
             der: der.to_vec(),
-            names: names.filter_map(uri).collect(),
+            names: names.clone().filter_map(uri).collect(),
+            hosts: names.filter_map(host_of).collect(),
             expires: UnixMs(expires_s.saturating_mul(1_000)),
             fingerprint: *blake3::hash(parsed.tbs_certificate.as_ref()).as_bytes(),
             is_rsa: parsed.public_key().algorithm.algorithm == OID_PKCS1_RSAENCRYPTION,
@@ -56,6 +60,18 @@ impl Certificate {
     /// Returns the holder, or `None` if the certificate names no node or person of this cluster.
     pub fn subject(&self, cluster: &str) -> Option<Subject> {
         self.names.iter().find_map(|uri| Subject::parse(cluster, uri))
+    }
+}
+
+fn host_of(name: &GeneralName<'_>) -> Option<String> {
+    match name {
+        GeneralName::DNSName(host) => Some((*host).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let version_4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            let address = version_4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        _ => None,
     }
 }
 

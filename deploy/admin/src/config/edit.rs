@@ -1,4 +1,4 @@
-//! Adds, removes and changes a `[[node]]` in the text of `cluster.toml`, and keeps its comments and its order.
+//! Changes the nodes and the balancers in the text of `cluster.toml`, and keeps its comments and its order.
 //!
 //! Invariant: an edited text is returned only if it parses to the old cluster with exactly that change.
 
@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
+use toml_edit::{Array, DocumentMut};
 use world::NodeId;
+use world::net::Network;
 
 use super::{Cluster, GroupList, Node};
 use crate::error::{Context, ErrorKind, OpError, Result};
@@ -111,6 +113,16 @@ pub fn with_groups(text: &str, groups_of: impl Fn(NodeId) -> GroupList) -> Resul
             node.groups = Some(groups_of(node.id));
         }
     })
+}
+
+/// Returns the text in which `[install]`, which must exist, lists these addresses of the balancers.
+pub fn with_balancer_addresses(text: &str, addresses: &[Network]) -> Result<String> {
+    let mut document: DocumentMut = text.parse().context(ErrorKind::Invalid, "reading cluster.toml")?;
+    let install = document.get_mut("install").and_then(|table| table.as_table_like_mut());
+    let install = install.context(ErrorKind::Invalid, "cluster.toml has no [install]")?;
+    let listed: Array = addresses.iter().copied().map(String::from).collect();
+    install.insert("balancer_addresses", toml_edit::value(listed));
+    Ok(document.to_string())
 }
 
 /// Splits a text before each header of a table. A node's own subtables stay with it.

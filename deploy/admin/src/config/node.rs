@@ -87,6 +87,12 @@ impl Node {
         ["raft", "peers", "edge", "admin", "etcd", "link"].into_iter().zip(addresses.chain(&self.link))
     }
 
+    /// Returns the host name or IP address at which operators call it.
+    pub fn host(&self) -> &str {
+        let (host, _) = self.admin.rsplit_once(':').unwrap_or_default();
+        host.trim_matches(['[', ']'])
+    }
+
     /// Returns the host names and IP addresses of the node, including `localhost`.
     pub fn hosts(&self) -> Vec<String> {
         let hosts = self.addresses().filter_map(|address| address.rsplit_once(':'));

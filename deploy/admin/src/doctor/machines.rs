@@ -39,7 +39,7 @@ pub(super) fn check_machines(
     };
     let outdated = machines.iter().filter(|(node, it)| it.cluster != cluster && !current.contains(node));
     let outdated = outdated.map(|(node, _)| {
-        let hint = "unpack a new bundle on its machine, and restart it";
+        let hint = "run `hongbao cluster apply`, or unpack a new bundle on its machine and restart it";
         warning(format!("{node}: it was started with settings that differ from this file: {hint}"))
     });
     checks.add("cluster.toml", "all nodes have the settings of this file", outdated);

@@ -19,7 +19,7 @@ pub(super) fn check_notices(checks: &mut Checks, report: &WatchReport) {
     if report.is_treasury_running || !treasury.is_empty() {
         checks.add("treasury", "a treasury runs, and reports no problem", treasury);
     }
-    let others = warnings(report, &[Code::Other]);
+    let others = warnings(report, &[Code::SiteCertificateExpiring, Code::Other]);
     if !others.is_empty() {
         checks.add("notices", "", others);
     }

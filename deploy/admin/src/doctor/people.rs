@@ -12,8 +12,11 @@ use crate::security::people::Person;
 
 /// Checks that two treasurers have valid tokens. One alone cannot even renew the other's token.
 pub(super) fn treasurers(people: &BTreeMap<String, Person>, now: UnixMs) -> Option<Finding> {
-    let valid = people.values().filter(|it| it.role == PersonRole::Treasurer && now < it.expires_ms);
     let what = "an event needs two treasurers, and fewer have a valid token: approve an invited one, whom \
                 `hongbao approvals` lists, or else use `hongbao person invite` or `person add`";
-    (valid.count() < 2).then(|| (Verdict::Fail, what.to_owned()))
+    (valid_treasurers(people, now) < 2).then(|| (Verdict::Fail, what.to_owned()))
+}
+
+pub(super) fn valid_treasurers(people: &BTreeMap<String, Person>, now: UnixMs) -> usize {
+    people.values().filter(|it| it.role == PersonRole::Treasurer && now < it.expires_ms).count()
 }

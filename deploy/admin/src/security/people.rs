@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::UnixMs;
-use world::subject::PersonRole;
+use world::subject::{PersonRole, is_chinese};
 
 use crate::api::Stake;
 use crate::config::TREASURY;
@@ -26,6 +26,13 @@ use crate::security::journal::End;
 pub const PEOPLE_PREFIX: &str = "hongbao/people/";
 pub const APPROVAL_PREFIX: &str = "hongbao/approval/";
 
+/// Names for callers without a record: the holder of the cluster's token, and any caller if there is no
+/// token.
+pub const ADMIN: &str = "admin";
+pub const ANYBODY: &str = "anybody";
+
+const NAME_CHARS_MAX: usize = 32;
+
 /// Lifetime of a request and its approval, counted from the request.
 const APPROVAL_FOR: Duration = Duration::from_secs(3_600);
 /// The same for an agenda that has not begun, and for an invited treasurer.
@@ -35,6 +42,21 @@ pub const LONG_APPROVAL_FOR: Duration = Duration::from_secs(24 * 3_600);
 pub fn new_token() -> Result<String> {
     let secret = world::rng::secret_bytes().context(ErrorKind::Other, "generating a token")?;
     Ok(HEXLOWER.encode(&secret))
+}
+
+/// Refuses a name that is reserved, or that has characters by which it could pass for another.
+pub fn check_name(name: &str) -> Result<()> {
+    let fits = |character: char| {
+        matches!(character, 'a'..='z' | '0'..='9' | '-' | '.' | '_') || is_chinese(character)
+    };
+    let is_name = name.chars().all(fits) && (1..=NAME_CHARS_MAX).contains(&name.chars().count());
+    let is_free = ![ADMIN, ANYBODY].contains(&name);
+    ErrorKind::Invalid.unless(is_name && is_free, || {
+        format!(
+            "{name:?} is not a valid name: use 1 to {NAME_CHARS_MAX} of Chinese characters, a-z, 0-9, -, . and _; \
+             {ADMIN} and {ANYBODY} are reserved"
+        )
+    })
 }
 
 /// Refuses the name that a cluster with a backup store reserves for its treasury.

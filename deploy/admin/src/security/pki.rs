@@ -94,13 +94,8 @@ impl Authority {
         let doing = || format!("the authority in {}", dir.display());
         let believed = String::from_utf8_lossy(&world::text::normalized(&read("ca.crt")?)).into_owned();
         let key = wrap::unwrapped(&read("ca.key")?).context(ErrorKind::Denied, doing())?;
-        ErrorKind::Invalid.unless(wrap::is_plain(&key), || {
-            format!(
-                "{}: ca.key is not in PEM; if it is wrapped, set HONGBAO_UNWRAP to the command that \
-                 unwraps it",
-                doing()
-            )
-        })?;
+        ErrorKind::Invalid
+            .unless(wrap::is_plain(&key), || format!("{}: ca.key is not in PEM; {}", doing(), wrap::HINT))?;
         let key = String::from_utf8_lossy(&key);
         let key = KeyPair::from_pem(&key).context(ErrorKind::Invalid, doing())?;
         let all = Certificate::read_all(believed.as_bytes()).context(ErrorKind::Invalid, doing())?;

@@ -21,6 +21,7 @@ pub enum Code {
     TreasuryDown,
     TreasuryProblem,
     TreasuryCertificateExpiring,
+    SiteCertificateExpiring,
     TokenExpiring,
     TreasurersLockedOut,
     /// A node's own report has the same fact, also without a quorum.
@@ -32,7 +33,7 @@ pub enum Code {
 
 impl Code {
     /// The codes that this version gives.
-    pub const ALL: [Code; 12] = [
+    pub const ALL: [Code; 13] = [
         Code::FollowerSilent,
         Code::ReleaseOverdue,
         Code::NoBackEnd,
@@ -42,6 +43,7 @@ impl Code {
         Code::TreasuryDown,
         Code::TreasuryProblem,
         Code::TreasuryCertificateExpiring,
+        Code::SiteCertificateExpiring,
         Code::TokenExpiring,
         Code::TreasurersLockedOut,
         Code::NodeCertificateExpiring,
@@ -59,6 +61,7 @@ impl Code {
             Code::TreasuryDown => "treasury_down",
             Code::TreasuryProblem => "treasury_problem",
             Code::TreasuryCertificateExpiring => "treasury_certificate_expiring",
+            Code::SiteCertificateExpiring => "site_certificate_expiring",
             Code::TokenExpiring => "token_expiring",
             Code::TreasurersLockedOut => "treasurers_locked_out",
             Code::NodeCertificateExpiring => "node_certificate_expiring",

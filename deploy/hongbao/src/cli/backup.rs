@@ -4,7 +4,7 @@
 
 mod list;
 mod restore;
-mod source;
+pub(super) mod source;
 
 use std::path::PathBuf;
 
@@ -149,14 +149,15 @@ fn show_prepared(prepared: &Prepared) -> String {
     if prepared.is_new {
         lines.push("Next:".to_owned());
         lines.push(
-            "  Restart the nodes with the new cluster.toml, which `hongbao cluster bundle` packs.".to_owned(),
+            "  Name finance's machine as `treasury` under [install], and run `hongbao cluster apply`."
+                .to_owned(),
+        );
+        lines.push(
+            "  Or unpack on each machine what `hongbao cluster bundle` packs, and restart it.".to_owned(),
         );
         lines.push(
             "  Give each treasurer cluster.toml, secrets/backup.key and, for a bucket, secrets/bucket.key."
                 .to_owned(),
-        );
-        lines.push(
-            "  Unpack treasury.tar on finance's machine, and start the unit hongbao-treasury.".to_owned(),
         );
         lines.push(
             "  Hand over each event that the cluster still has: `hongbao backup save --build DIR`".to_owned(),

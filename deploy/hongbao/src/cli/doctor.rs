@@ -75,7 +75,7 @@ fn print_skipped(checks: &Checks) {
 }
 
 /// Formats the checks as a table. People need the formats only where they differ.
-fn into_table(mut lines: Vec<Line>) -> String {
+pub(super) fn into_table(mut lines: Vec<Line>) -> String {
     for line in lines.iter_mut().filter(|line| line.check == "formats" && line.verdict == Verdict::Ok) {
         line.detail = "all write the same formats".to_owned();
     }

@@ -75,7 +75,7 @@ mod tests {
         ("it only creates new files, and refuses to overwrite any", "person token, plan build, plan init"),
         (
             "it is a server, a benchmark, a simulation or a dev cluster",
-            "bench, console, demo, dev, drill, plan capacity, serve, treasury",
+            "bench, cluster agent, console, demo, dev, drill, plan capacity, serve, treasury",
         ),
     ];
 

@@ -114,10 +114,13 @@ const EXAMPLES: &[&str] = &[
     "hongbao session check \"$TOKEN\"",
     "hongbao session revoke 7 --reason \"the phone was stolen\"",
     "hongbao cluster init --dir cluster --node a1=10.0.1.1 --node b1=10.0.2.1 --node c1=10.0.3.1",
+    "hongbao cluster init --dir gala",
+    "hongbao cluster apply --dir gala --dry-run",
     "hongbao cluster bundle --dir cluster",
     "hongbao node add a2=10.0.1.2 --dir cluster --build build",
     "hongbao node remove a2 --dir cluster --reason \"the event is over\"",
     "hongbao serve --cluster /var/lib/hongbao/cluster.toml --node a1",
+    "hongbao serve --bundle /etc/hongbao/bundle.tar",
     "hongbao status --dir cluster",
     "hongbao status --watch",
     "hongbao console --dir cluster",
@@ -152,6 +155,7 @@ const EXAMPLES: &[&str] = &[
 const ENVIRONMENT: &str = "  HONGBAO_DIR         Cluster directory, instead of --dir
   HONGBAO_CLUSTER     Path of cluster.toml, instead of --cluster
   HONGBAO_TOKEN_FILE  File with your personal token
+  HONGBAO_IDENTITY    File with the key that wraps the others; ~/.config/hongbao/identity by default
   HONGBAO_LANG        Language, instead of --lang
   HONGBAO_LOG         Log level: off, error, warn, info, debug or trace, or a filter such as
                       info,kvsvr=debug. The default is warn, and info for `serve`";

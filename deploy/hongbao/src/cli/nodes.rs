@@ -25,8 +25,8 @@ pub(super) enum NodeCommand {
     List(Target),
     /// Add a node to a running cluster; the other nodes need no restart
     ///
-    /// It writes the node into cluster.toml, issues its certificate, tells the other nodes, and packs its bundle.
-    /// In a cluster of `dev up`, it starts the node instead. Then `deploy push` gives the node its files.
+    /// It writes the node into cluster.toml, issues its certificate, tells the other nodes, and packs its bundle
+    /// unless `cluster apply` installs it. In a cluster of `dev up`, it starts the node instead.
     Add(Box<add::Add>),
     /// Remove a node from a running cluster; the other nodes need no restart
     ///

@@ -4,6 +4,7 @@
 //! Invariant: a token is generated on its owner's machine and never shared; others see only its digest.
 
 mod recovery;
+mod token;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,9 +15,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
 use admin::security::approvals::{DeclineRequest, find, list};
 use admin::security::invitations::{Invitation, InviteRequest, new_code};
-use admin::security::people::{
-    Approval, ApprovalState, Person, PersonRequest, check_not_treasury, new_token,
-};
+use admin::security::people::{Approval, ApprovalState, Person, PersonRequest, check_not_treasury};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::Method;
@@ -25,10 +24,8 @@ use shell::names;
 use shell::options::{Target, Why};
 use shell::output::{Format, confirm, print, table};
 use ticket::digest::Digest;
-use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
 use world::text::printable;
-use world::wrap;
 
 use super::dry_run;
 use super::event::standing;
@@ -45,6 +42,11 @@ pub(super) enum PersonCommand {
     Token {
         /// File to write the token to. Set HONGBAO_TOKEN_FILE to it afterwards
         file: PathBuf,
+        /// Accept this invitation with the token, instead of in the browser
+        #[arg(long, value_name = "LINK")]
+        invitation: Option<String>,
+        #[command(flatten)]
+        target: Target,
     },
     /// Give a person a role, or a new token
     Add {
@@ -150,15 +152,9 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
                 table(&["name", "role", "token expires"], rows)
             })
         }
-        PersonCommand::Token { file } => {
-            let is_free = !RealDisk.exists(&file);
-            ErrorKind::Conflict
-                .unless(is_free, || format!("{} already exists: choose another file", file.display()))?;
-            let token = new_token()?;
-            let written = wrap::wrapped(&token).and_then(|wrapped| RealDisk.publish(&file, &wrapped));
-            written.context(ErrorKind::Other, format!("writing {}", file.display()))?;
-            let digest = Digest::of(token.as_bytes());
-            print(format, &json!({ "digest": digest }), |_| digest.to_string())
+        PersonCommand::Token { file, invitation: None, .. } => token::generate(&file, format),
+        PersonCommand::Token { file, invitation: Some(link), target } => {
+            token::accept(&file, &link, &target.connect()?, format).await
         }
         PersonCommand::Add { name, role, digest, days, recovery_key, target, why, dry_run } => {
             let request = PersonRequest { name, role, token: digest, days, revision: None };

@@ -7,6 +7,8 @@
 mod add;
 mod check;
 
+pub(super) use self::add::key_source;
+
 use std::collections::BTreeSet;
 
 use std::collections::BTreeMap;

@@ -228,12 +228,16 @@ impl Issue {
         let is_node = |name: &&String| name.parse::<NodeId>().is_ok();
         let (nodes, people): (Vec<&String>, Vec<&String>) = self.names.iter().partition(is_node);
         let mut lines = vec!["holds the new certificates and keys."];
+        let is_applied = made.is_applied(&cluster);
         if people.is_empty() || !nodes.is_empty() {
-            lines.push(
-                "For nodes on other machines, run `hongbao cluster bundle`, and unpack each bundle there.",
-            );
+            lines.push(match is_applied {
+                true => "Send them to the machines: `hongbao cluster apply`",
+                false => {
+                    "For nodes on other machines, run `hongbao cluster bundle`, and unpack each bundle there."
+                }
+            });
         }
-        if cluster.backup.is_some() && self.names.is_empty() {
+        if cluster.backup.is_some() && self.names.is_empty() && !is_applied {
             lines.push("Unpack treasury.tar again, restart the treasury, and run `hongbao backup save`.");
         }
         if !people.is_empty() {

@@ -1,7 +1,5 @@
 //! `--wait`: repeats a command after each approval that it asks for.
 
-use std::path::PathBuf;
-
 use admin::error::{OpError, Result};
 use admin::security::approvals::awaited;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -66,8 +64,7 @@ pub(super) async fn run<F: Future<Output = Result<()>>>(
     if matches!(matches.try_get_one::<bool>(OPTION), Ok(Some(true))) {
         approval::always_wait();
     }
-    let path = |id: &str| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
-    let target = Target { dir: path("dir"), cluster: path("cluster") };
+    let target = super::target_of(matches);
     loop {
         let refusal = match command().await {
             Err(error) if awaited(&error).is_some() => error,

@@ -150,7 +150,7 @@ fn shape(per_zone: u8, base_port: u16) -> Result<Shape> {
     }
     let groups = Kv::default().data_groups.max(storage.into());
     let kv = Kv { data_groups: groups, ..Kv::default() };
-    Ok(Shape { nodes, kv, queue: QueueShape { partitions: groups }, spreads: true, office: None })
+    Ok(Shape { kv, queue: QueueShape { partitions: groups }, spreads: true, ..nodes.into() })
 }
 
 /// The processor time that each node has taken, at one moment.

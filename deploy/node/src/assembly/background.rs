@@ -15,6 +15,7 @@ use world::background::persist;
 use world::subject::NodeRole;
 
 use super::environment::Environment;
+use crate::authority::invitations;
 use crate::cluster::{first_zone, members};
 use crate::context::AdminContext;
 use crate::deletion::janitor::Stores;
@@ -83,8 +84,9 @@ impl Background {
         tasks.run((Arc::clone(host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {
             tasks.run((Arc::clone(kv), node.id.zone(), clock.now()), first_zone::register);
-            tasks.run((first_records, Arc::clone(kv), others), |(first, kv, others)| {
-                first.register(kv, others)
+            let arguments = (first_records, Arc::clone(kv), others, Arc::clone(clock));
+            tasks.run(arguments, |(first, kv, others, clock)| {
+                first.register(kv, others, move |name, code| invitations::first(name, code, clock.now()))
             });
         }
         if let Some(payer) = &context.payer {

@@ -17,7 +17,7 @@ use admin::security::invitations::{
 };
 use admin::security::journal;
 use admin::security::people::{Approval, ApprovalState, PersonRequest};
-use kvsvr::api::Kv;
+use kvsvr::api::{ControlOp, Kv};
 use serde::{Deserialize, Serialize};
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
@@ -30,6 +30,9 @@ use crate::authority::people::{self, People, UNKNOWN_REVISION};
 use crate::span::DAY_MS;
 
 const VALID_DAYS: u64 = 3;
+/// The inviter of the first treasurers. No person or certificate can have a name with a space.
+const FIRST_INVITER: &str = "cluster init";
+const FIRST_TOKEN_DAYS: u32 = 90;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Record {
@@ -92,6 +95,19 @@ pub(crate) async fn invite(kv: &dyn Kv, request: InviteRequest, by: &str, now: U
     }
     journal::note([note]);
     Ok(record.invitation)
+}
+
+/// Returns the write by which a cluster that forms invites a treasurer of its `cluster.toml`.
+pub(crate) fn first(name: &str, code: Digest, now: UnixMs) -> ControlOp {
+    let invitation = Invitation {
+        name: name.to_owned(),
+        role: Treasurer,
+        days: FIRST_TOKEN_DAYS,
+        invited_by: FIRST_INVITER.to_owned(),
+        expires_ms: UnixMs(now.0 + VALID_DAYS * DAY_MS),
+    };
+    let record = Record { format: FORMAT, invitation, code, person_revision: UNKNOWN_REVISION, token: None };
+    records::put(key(name), &record)
 }
 
 /// Checks that a person has an invitation that [`invite`] could cancel.
@@ -226,9 +242,10 @@ pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Res
         people.get(name).is_some_and(|known| known.record.role == Treasurer && now < known.record.expires_ms)
     };
     let is_setting_up = people::treasurers(&people) == 1;
-    // As with `person add`, the cluster's token counts as a treasurer only until there are two.
+    // As with `person add`, the cluster's token counts as a treasurer only until there are two. The first
+    // invitations stay valid, because everybody can read their names in `cluster.toml`.
     let inviter = seen.record.asked_by.clone();
-    if !is_setting_up && !is_treasurer(&inviter) {
+    if !is_setting_up && !is_treasurer(&inviter) && inviter != FIRST_INVITER {
         let message = format!("{inviter} is no longer a treasurer: have one invite {} again", person.name);
         return Err(OpError::new(ErrorKind::Conflict, message));
     }

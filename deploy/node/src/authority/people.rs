@@ -8,22 +8,16 @@ use std::collections::BTreeMap;
 use access::records::{self, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::security::journal;
+pub(crate) use admin::security::people::{ADMIN, ANYBODY, check_name};
 use admin::security::people::{PEOPLE_PREFIX, Person, PersonRequest};
 use kvsvr::api::Kv;
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
 use world::UnixMs;
-use world::subject::{PersonRole, is_chinese};
+use world::subject::PersonRole;
 
 use crate::approvals::agendas;
 use crate::span::{DAY_MS, check_span};
-
-/// Names for callers without a record: the holder of the cluster's token, and any caller if there is no
-/// token.
-pub(crate) const ADMIN: &str = "admin";
-pub(crate) const ANYBODY: &str = "anybody";
-
-const NAME_CHARS_MAX: usize = 32;
 
 /// Revision by which a request says that a person has no record.
 pub(crate) const UNKNOWN_REVISION: i64 = 0;
@@ -55,21 +49,6 @@ pub(crate) fn lacks_role(name: &str, role: PersonRole, least: PersonRole) -> OpE
 /// Returns true if a person has the role and the token that a request gives.
 pub(crate) fn is_as_requested(person: &Person, request: &PersonRequest) -> bool {
     request.days > 0 && person.role == request.role && person.token == request.token
-}
-
-/// Refuses a name that is reserved, or that has characters by which it could pass for another.
-pub(crate) fn check_name(name: &str) -> Result<()> {
-    let fits = |character: char| {
-        matches!(character, 'a'..='z' | '0'..='9' | '-' | '.' | '_') || is_chinese(character)
-    };
-    let is_name = name.chars().all(fits) && (1..=NAME_CHARS_MAX).contains(&name.chars().count());
-    let is_free = ![ADMIN, ANYBODY].contains(&name);
-    ErrorKind::Invalid.unless(is_name && is_free, || {
-        format!(
-            "{name:?} is not a valid name: use 1 to {NAME_CHARS_MAX} of Chinese characters, a-z, 0-9, -, . and _; \
-             {ADMIN} and {ANYBODY} are reserved"
-        )
-    })
 }
 
 /// Checks a request. `Invalid` for an invalid name or token, `Refused` for a change of a treasurer's role.

@@ -70,7 +70,9 @@ impl TicketStore {
         }
         for (file, bytes) in files {
             let name = file.name(edition);
-            let written = self.disk.publish(&self.key_path(node, edition, file), &bytes);
+            let bytes = if is_secret(file) { wrap::wrapped_on_arrival(bytes) } else { Ok(bytes) };
+            let written =
+                bytes.and_then(|bytes| self.disk.publish(&self.key_path(node, edition, file), &bytes));
             written.context(ErrorKind::Other, format_args!("writing {name} of build {build}"))?;
             journal::note([format!("{id} stored {name}")]);
         }
@@ -78,9 +80,13 @@ impl TicketStore {
     }
 }
 
+fn is_secret(file: KeyFile) -> bool {
+    matches!(file, KeyFile::Seal | KeyFile::Zone)
+}
+
 /// Checks that a key is wrapped if this node's keys are, and that the node can read it.
 fn check_key(node: &Node, file: KeyFile, bytes: &[u8]) -> Result<()> {
-    if !matches!(file, KeyFile::Seal | KeyFile::Zone) {
+    if !is_secret(file) {
         return Ok(());
     }
     let fix =

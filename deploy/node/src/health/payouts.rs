@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use admin::error::Result;
+use admin::api::PayerCheck;
+use admin::error::{Context, ErrorKind, Result};
 use admin::money::payout::{BuildPayouts, PayoutsReport};
 use payment::payout::payer::{Counts, PayerStatus, lease};
 use world::metrics::{Page, label};
@@ -30,6 +31,12 @@ pub(crate) async fn report(admin: &AdminContext) -> Result<PayoutsReport> {
         payer: admin.payer.as_ref().map(|payer| payer.status()),
         now_ms: admin.clock.now(),
     })
+}
+
+/// Has this node's payer call the back end. `Invalid` unless the node is a payer.
+pub(crate) async fn check(admin: &AdminContext) -> Result<PayerCheck> {
+    let payer = admin.payer.as_ref().context(ErrorKind::Invalid, "this node is no payer")?;
+    Ok(PayerCheck { problem: payer.check().await.err() })
 }
 
 /// Reads the builds that this node reports on.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use access::records;
 use admin::cluster::nodes::settings;
+use admin::config::SITE;
 use admin::error::{Context, ErrorKind, Result};
 use admin::money::release::delay;
 use admin::security::people::{PEOPLE_PREFIX, Person};
@@ -28,6 +29,7 @@ use ticket::control::{ENDED_PREFIX, EventRecord};
 use ticket::id::BuildId;
 use ticket::money::{self, Fen};
 use world::metrics::Page;
+use world::net::Certificate;
 use world::subject::{NodeRole, PersonRole};
 use world::{Clock, UnixMs};
 
@@ -88,8 +90,16 @@ fn gather(admin: &AdminContext) -> BoxFuture<'_, Result<Facts>> {
             treasury: treasury.map(|seen| seen.record),
             treasurer_tokens,
             certificates: Vec::new(),
+            site_certificate: site_certificate(admin),
         })
     })
+}
+
+/// Reads the expiry of the balancers' certificate, of which control nodes have a copy.
+fn site_certificate(admin: &AdminContext) -> Option<UnixMs> {
+    let file = admin.cluster.tls_dir.as_ref()?.join(SITE).with_extension("crt");
+    let chain = Certificate::read_all(&admin.machine.disk.read(&file).ok()?).ok()?;
+    chain.first().map(|certificate| certificate.expires)
 }
 
 async fn treasurer_tokens(kv: &dyn Kv) -> Result<Vec<UnixMs>> {

@@ -1,4 +1,5 @@
-//! Writes the initial records about users: the session keys, and the key that derives numbers from names.
+//! Writes the initial records about people: the session keys, the key that derives numbers from users' names, and
+//! the first treasurers' invitations.
 //!
 //! A node of version 0.1.0 cannot read an opening with a name: as a settler it would drop the money, and as a
 //! voter it would diverge. So an upgraded cluster gets its name key only when every node reports that it
@@ -7,6 +8,7 @@
 //!
 //! Invariant: the name key is written once.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +16,9 @@ use access::records;
 use admin::cluster::placement::{PLACEMENT_KEY, Placement};
 use admin::connection::Connected;
 use admin::error::Result;
-use kvsvr::api::Kv;
+use kvsvr::api::{ControlOp, Kv};
 use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
+use ticket::digest::Digest;
 use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
@@ -30,14 +33,21 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct FirstRecords {
     pub sessions: SessionRecord,
     pub name_key: NameKey,
+    /// The digest of each first treasurer's invitation.
+    pub invitations: BTreeMap<String, Digest>,
     /// The first moves, if `cluster.toml` has several storage nodes in a zone.
     pub placement: Option<Placement>,
 }
 
 impl FirstRecords {
-    /// Writes the records, and returns once the cluster has them all.
-    pub async fn register(self, kv: Arc<dyn Kv>, others: Arc<Neighbours>) {
-        while let Err(error) = self.write_into_new_cluster(&*kv).await {
+    /// Writes the records, and returns once the cluster has them all. `invite` makes an invitation's record.
+    pub async fn register(
+        self,
+        kv: Arc<dyn Kv>,
+        others: Arc<Neighbours>,
+        invite: impl Fn(&str, Digest) -> ControlOp,
+    ) {
+        while let Err(error) = self.write_into_new_cluster(&*kv, &invite).await {
             tracing::info!(%error, "cannot store the first session key yet; retrying");
             tokio::time::sleep(TRY_AGAIN_AFTER).await;
         }
@@ -69,7 +79,11 @@ impl FirstRecords {
         NameKeyRecord { format: FORMAT, key: self.name_key }
     }
 
-    async fn write_into_new_cluster(&self, kv: &dyn Kv) -> Result<()> {
+    async fn write_into_new_cluster(
+        &self,
+        kv: &dyn Kv,
+        invite: &impl Fn(&str, Digest) -> ControlOp,
+    ) -> Result<()> {
         let absent = [SESSIONS_KEY, NAME_KEY, PLACEMENT_KEY].map(|key| records::unchanged(key, None));
         let sessions = records::put(SESSIONS_KEY, &self.sessions);
         let name_key = records::put(NAME_KEY, &self.name_key_record());
@@ -79,6 +93,7 @@ impl FirstRecords {
                 .map(|feature| feature.put()),
         );
         writes.extend(self.placement.iter().map(|placement| records::put(PLACEMENT_KEY, placement)));
+        writes.extend(self.invitations.iter().map(|(name, code)| invite(name, *code)));
         records::write(kv, absent.into(), writes).await?;
         Ok(())
     }

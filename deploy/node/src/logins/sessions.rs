@@ -6,6 +6,7 @@ use access::key_sets::SessionView;
 use access::node::AccessNode;
 use access::records::{self, Update};
 use admin::api::{SessionsReport, SessionsRequest};
+use admin::config::check_login_url;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::journal;
 use admin::security::key_source::KeyLocation;
@@ -14,11 +15,9 @@ use ticket::control::SESSIONS_KEY;
 use ticket::login::{IssuerSettings, KeySource};
 use ticket::sessions::SessionRecord;
 use world::UnixMs;
-use world::net::WebUrl;
 
 /// Attempts while other operators change the record at the same time.
 const ATTEMPTS_MAX: u32 = 8;
-const LOGIN_URL_BYTES_MAX: usize = 1_024;
 
 pub async fn report(kv: &dyn Kv) -> Result<SessionsReport> {
     required(records::get(kv, SESSIONS_KEY).await?)
@@ -40,14 +39,6 @@ fn validate(issuer: &IssuerSettings) -> Result<()> {
     if let KeySource::Published(source) = &issuer.keys {
         KeyLocation::of(source).context(ErrorKind::Invalid, &source.url)?;
     }
-    Ok(())
-}
-
-fn validate_login_url(url: &str) -> Result<(), String> {
-    if url.len() > LOGIN_URL_BYTES_MAX || url.contains('#') {
-        return Err(format!("the login address must have at most {LOGIN_URL_BYTES_MAX} bytes, and no `#`"));
-    }
-    url.parse::<WebUrl>().map_err(|error| format!("the login address is not valid: {error}"))?;
     Ok(())
 }
 
@@ -83,7 +74,7 @@ pub fn after(record: &SessionRecord, request: &SessionsRequest, now: UnixMs) -> 
             (ErrorKind::Conflict, next.add_issuer(id, issuer))
         }
         SessionsRequest::SetLoginUrl { url } => {
-            let checked = url.as_deref().map_or(Ok(()), validate_login_url);
+            let checked = url.as_deref().map_or(Ok(()), check_login_url);
             next.set_login_url(url.clone());
             (ErrorKind::Invalid, checked)
         }
@@ -169,7 +160,7 @@ mod tests {
     #[test]
     fn users_are_sent_only_to_an_encrypted_or_local_web_address() {
         for url in ["https://login.example/start?campaign=7", "http://127.0.0.1:8800/login"] {
-            assert_eq!(validate_login_url(url), Ok(()));
+            assert_eq!(check_login_url(url), Ok(()));
         }
         for url in [
             "",
@@ -179,7 +170,7 @@ mod tests {
             "https://a@b.example",
             "https://a.example/#b",
         ] {
-            validate_login_url(url).expect_err(url);
+            check_login_url(url).expect_err(url);
         }
     }
 }

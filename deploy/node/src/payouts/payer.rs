@@ -15,7 +15,7 @@ use payment::payout::mandate::Terms;
 use payment::payout::payer::{Payer, PayerParts, PayerStatus, Tuning};
 use payment::payout::provider::{Answer, Provider, Transfer};
 use payment::payout::settings::Settings;
-use providers::Surroundings;
+use providers::{Client, Surroundings};
 use world::blocking::off_the_scheduler;
 use world::disk::Disk;
 use world::net::Net;
@@ -74,6 +74,12 @@ impl PayerRole {
         }
     }
 
+    /// Tests this machine's keys and its route to the back end. It pays nothing.
+    pub async fn check(&self) -> Result<(), String> {
+        let client = off_the_scheduler(|| Client::open(&self.settings, &self.surroundings()));
+        client.map_err(|error| error.to_string())?.check().await
+    }
+
     /// Pays until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         loop {
@@ -114,9 +120,12 @@ impl PayerRole {
 
     fn open_provider(&self) -> Result<Arc<dyn Provider>> {
         self.secrets.iter().try_for_each(|secret| protect(secret))?;
-        let Parts { disk, outside, clock, .. } = &self.parts;
-        let surroundings = Surroundings { disk: &**disk, net: Arc::clone(outside), clock: Arc::clone(clock) };
-        let opened = providers::open(&self.settings, &surroundings);
+        let opened = providers::open(&self.settings, &self.surroundings());
         opened.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))
+    }
+
+    fn surroundings(&self) -> Surroundings<'_> {
+        let Parts { disk, outside, clock, .. } = &self.parts;
+        Surroundings { disk: &**disk, net: Arc::clone(outside), clock: Arc::clone(clock) }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use access::deployed::NodeConfig;
 use access::edge::EdgeConfig;
 use admin::cluster::placement::Placement;
-use admin::config::{Cluster, Node, read_secret};
+use admin::config::{Cluster, FIRST_LOGIN, Node, read_secret};
 use admin::error::{Context, ErrorKind, Result};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use kvsvr::quota::Quota;
@@ -56,7 +56,15 @@ impl Settings {
         let parse =
             |key: &String| VerifyingKey::parse(key).context(ErrorKind::Invalid, "a key in cluster.toml");
         let edge = EdgeConfig::new(cluster.name.clone(), shared);
-        let mut listeners = Listeners::new(descriptors, &cluster.listeners)?;
+        let mut config = cluster.listeners.clone();
+        config.proxies.extend(cluster.install.iter().flat_map(|install| &install.balancer_addresses));
+        let mut listeners = Listeners::new(descriptors, &config)?;
+        let first_start = cluster.first_start.clone().unwrap_or_default();
+        let mut sessions = SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?);
+        if let Some(login) = &first_start.login {
+            sessions.add_issuer(FIRST_LOGIN, login).context(ErrorKind::Invalid, "first_start.login")?;
+        }
+        sessions.set_login_url(first_start.login_url);
         if cluster.office_of(node).is_some() {
             listeners.add_office();
         }
@@ -65,7 +73,8 @@ impl Settings {
             access,
             edge,
             first_records: FirstRecords {
-                sessions: SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?),
+                sessions,
+                invitations: first_start.invitations,
                 name_key: NameKey(rng::secret_bytes().context(ErrorKind::Other, "generating a name key")?),
                 placement: cluster.has_several_storage_nodes().then(|| Placement::initial(cluster)),
             },

@@ -4,27 +4,37 @@
 //!
 //! Not here: the data of a restored node (`restored`).
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::process::Command;
 
-use admin::config::{Cluster, Node, OFFICE, TREASURY, read_secret};
+use admin::config::{Cluster, Node, OFFICE, SITE, TREASURY, read_secret};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use providers::Surroundings;
 use replica::identity;
-use world::disk::{Disk, RealDisk, publish_with};
+use world::disk::{Disk, RealDisk};
+use world::subject::NodeRole;
 use world::{NodeId, wrap};
 
-use super::{CERTIFICATES, CLUSTER_FILE, ClusterDir, SECRETS, file_for};
+use super::{ClusterDir, file_for};
+use crate::bundle::{Bundle, is_key_file};
 
-/// The users of the package's units.
-pub(super) const NODE_USER: &str = "hongbao";
-const TREASURY_USER: &str = "hongbao-treasury";
+/// The users of the units.
+pub const NODE_USER: &str = "hongbao";
+pub const TREASURY_USER: &str = "hongbao-treasury";
 const TREASURY_BUNDLE: &str = "treasury.tar";
 /// The file in a data directory that a restore has made. It holds the disk's identity at the restore's end.
 pub(super) const RESTORED_MARK: &str = "restored";
+
+/// The way in which a file reaches a node.
+#[derive(Clone, Copy)]
+enum Kind {
+    Public,
+    /// The key of the node's certificate, which its own command may have wrapped already.
+    OwnKey,
+    Key,
+    /// A secret of the back end, which may have any form.
+    PayoutSecret,
+}
 
 impl ClusterDir {
     /// Packs all that a node's machine needs, for the user `hongbao` there. Returns `Refused` if the node has
@@ -32,25 +42,17 @@ impl ClusterDir {
     pub fn bundle(&self, id: NodeId) -> Result<PathBuf> {
         let cluster = self.cluster()?;
         let node = cluster.node(id)?;
-        let own = &node.data_dir;
         self.check_never_ran(node)?;
-        RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
-        let staged = self.dir.join(format!("{id}.packing"));
-        let bundle = self.bundle_file(id);
-        let packed = self.stage(&cluster, node, &staged).and_then(|parts| {
-            let own = self.inside(own)?;
-            pack(&bundle, NODE_USER, |tar| {
-                tar.arg("--directory").arg(&staged);
-                // The folders themselves too: root's umask might close them to the node.
-                let folders =
-                    [SECRETS, CERTIFICATES].into_iter().filter(|folder| staged.join(folder).exists());
-                tar.arg("--no-recursion").args(folders).arg("--recursion").args(&parts);
-                tar.arg("--directory").arg(&self.dir).arg(CLUSTER_FILE).arg(own);
-            })
-        });
-        // It may not have been made.
-        let _ = fs::remove_dir_all(&staged);
-        packed.map(|()| bundle)
+        let mut bundle = self.node_bundle(&cluster, node)?;
+        RealDisk.create_dir_all(&node.data_dir).context(ErrorKind::Other, node.data_dir.display())?;
+        for path in paths_below(&node.data_dir)? {
+            if path.is_dir() {
+                bundle.add_folder(self.inside(&path)?);
+            } else {
+                bundle.add_file(self.inside(&path)?, read(&path)?);
+            }
+        }
+        publish(self.bundle_file(id), &bundle, NODE_USER)
     }
 
     /// Reads and wraps what [`ClusterDir::bundle`] would pack, and returns the bundle's path. It writes nothing.
@@ -60,37 +62,76 @@ impl ClusterDir {
         if !is_restored(node) {
             self.check_never_ran(node)?;
         }
-        for (file, _) in node_files(&cluster, node)? {
-            self.inside(&file)?;
-        }
-        self.inside(&node.data_dir)?;
+        self.node_bundle(&cluster, node)?;
         Ok(self.bundle_file(id))
     }
 
-    /// Packs all that the treasury's machine needs, for the user `hongbao-treasury` there. Its keys stay wrapped as
-    /// they are here. Returns `None` for a cluster without a backup store.
+    /// Returns a node's settings, certificates and keys, without those of builds.
+    pub fn node_bundle(&self, cluster: &Cluster, node: &Node) -> Result<Bundle> {
+        if let Some(settings) = cluster.payout_of(node) {
+            // A file that the payer could not use is found here, and not during the event.
+            providers::open(settings, &Surroundings::real())
+                .context(ErrorKind::Invalid, "packing [payout]")?;
+        }
+        let mut files = Vec::new();
+        for (file, kind) in sources(cluster, node) {
+            files.push((self.inside(&file)?.to_owned(), content_for(node, &file, kind)?));
+        }
+        files.push((self.inside(&self.cluster_file())?.to_owned(), read(&self.cluster_file())?));
+        let mut bundle = Bundle::of(files);
+        bundle.add_folder(self.inside(&node.data_dir)?);
+        Ok(bundle)
+    }
+
+    /// Returns the files from which a node's bundle is made, beside `cluster.toml`.
+    pub fn node_sources(cluster: &Cluster, node: &Node) -> Vec<PathBuf> {
+        sources(cluster, node).into_iter().map(|(file, _)| file).collect()
+    }
+
+    /// Packs all that the treasury's machine needs, for the user `hongbao-treasury` there. Keys that a command has
+    /// wrapped stay so. Returns `None` for a cluster without a backup store.
     pub fn bundle_treasury(&self) -> Result<Option<PathBuf>> {
-        let Some(parts) = self.treasury_parts()? else { return Ok(None) };
-        let folders = parts.iter().flat_map(|part| part.ancestors().skip(1));
-        let folders: BTreeSet<&Path> = folders.filter(|folder| !folder.as_os_str().is_empty()).collect();
-        let bundle = self.dir.join(TREASURY_BUNDLE);
-        pack(&bundle, TREASURY_USER, |tar| {
-            tar.args(["--dereference", "--no-recursion", "--directory"]).arg(&self.dir);
-            tar.args(&folders).args(&parts);
-        })?;
-        Ok(Some(bundle))
+        let opened = |file: Vec<u8>| Ok(wrap::opened_by_identity(&file).map_or(file, |key| key.to_vec()));
+        let Some(bundle) = self.treasury_bundle_with(opened)? else { return Ok(None) };
+        publish(self.dir.join(TREASURY_BUNDLE), &bundle, TREASURY_USER).map(Some)
     }
 
     /// Checks what [`ClusterDir::bundle_treasury`] would pack, and returns the bundle's path. It writes nothing.
     pub fn try_bundle_treasury(&self) -> Result<Option<PathBuf>> {
-        Ok(self.treasury_parts()?.map(|_| self.dir.join(TREASURY_BUNDLE)))
+        Ok(self.treasury_bundle_with(Ok)?.map(|_| self.dir.join(TREASURY_BUNDLE)))
     }
 
-    /// Returns the treasury's files that lie in this directory. Its machine needs its own copy of any other.
-    fn treasury_parts(&self) -> Result<Option<Vec<PathBuf>>> {
+    /// Returns the treasury's bundle with plain keys, for a machine that wraps them itself.
+    pub fn treasury_bundle(&self) -> Result<Option<Bundle>> {
+        self.treasury_bundle_with(|file| {
+            let key = wrap::unwrapped(&file).context(ErrorKind::Denied, "unwrapping the treasury's keys")?;
+            Ok(key.to_vec())
+        })
+    }
+
+    fn treasury_bundle_with(&self, open: impl Fn(Vec<u8>) -> Result<Vec<u8>>) -> Result<Option<Bundle>> {
         let cluster = self.cluster()?;
-        let Some(backup) = &cluster.backup else { return Ok(None) };
-        let mut files = vec![self.cluster_file(), backup.key_file.clone()];
+        if cluster.backup.is_none() {
+            return Ok(None);
+        }
+        let mut files = Vec::new();
+        for file in [self.cluster_file()].into_iter().chain(self.treasury_sources(&cluster)) {
+            if !file.exists() {
+                let hint = "run `hongbao backup init`";
+                let message = format!("the treasury needs {}, which is missing: {hint}", file.display());
+                return Err(OpError::new(ErrorKind::NotFound, message));
+            }
+            let content = if is_key_file(&file) { open(read(&file)?)? } else { read(&file)? };
+            files.push((self.inside(&file)?.to_owned(), content));
+        }
+        Ok(Some(Bundle::of(files)))
+    }
+
+    /// Returns the treasury's files in this directory, beside `cluster.toml`. Its machine needs its own copy of any
+    /// other.
+    pub fn treasury_sources(&self, cluster: &Cluster) -> Vec<PathBuf> {
+        let Some(backup) = &cluster.backup else { return Vec::new() };
+        let mut files = vec![backup.key_file.clone()];
         files.extend(backup.bucket_keys_file.iter().chain(&backup.ca_file).cloned());
         if let Some(tls) = &cluster.tls_dir {
             files.push(tls.join("ca.crt"));
@@ -98,20 +139,9 @@ impl ClusterDir {
         } else {
             files.extend(cluster.admin_token_file.clone());
         }
-        let mut parts = Vec::new();
-        for file in &files {
-            let Ok(part) = file.strip_prefix(&self.dir) else { continue };
-            if part.components().any(|component| component == Component::ParentDir) {
-                continue;
-            }
-            if !file.exists() {
-                let hint = "run `hongbao backup init`";
-                let message = format!("the treasury needs {}, which is missing: {hint}", file.display());
-                return Err(OpError::new(ErrorKind::NotFound, message));
-            }
-            parts.push(part.to_owned());
-        }
-        Ok(Some(parts))
+        let stays_inside = |part: &Path| part.components().all(|component| component != Component::ParentDir);
+        files.retain(|file| file.strip_prefix(&self.dir).is_ok_and(stays_inside));
+        files
     }
 
     fn bundle_file(&self, id: NodeId) -> PathBuf {
@@ -129,38 +159,32 @@ impl ClusterDir {
         Ok(())
     }
 
-    /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their
-    /// paths there.
-    fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
-        let files = node_files(cluster, node)?;
-        let copy = |(file, content): (PathBuf, Vec<u8>)| {
-            let part = self.inside(&file)?;
-            let copy = staged.join(part);
-            let made = RealDisk.create_dir_all(copy.parent().unwrap_or(staged));
-            made.and_then(|()| RealDisk.publish(&copy, &content))
-                .context(ErrorKind::Other, copy.display())?;
-            Ok(part.to_owned())
-        };
-        files.into_iter().map(copy).collect()
-    }
-
     pub(super) fn inside<'p>(&self, part: &'p Path) -> Result<&'p Path> {
         let inside = part.strip_prefix(&self.dir).map_err(|_| "name it by a path relative to cluster.toml");
         inside.context(ErrorKind::Invalid, format_args!("packing {}", part.display()))
     }
 }
 
-/// Writes an archive whose files only `user` can read. `name_files` adds them to tar's arguments.
-pub(super) fn pack(file: &Path, user: &str, name_files: impl Fn(&mut Command)) -> Result<()> {
-    let packed = publish_with(file, |archive| {
-        let mut tar = Command::new("tar");
-        tar.args(["--create", "--file=-", "--sort=name", "--mode=u=rwX,go="]);
-        tar.args([format!("--owner={user}:0"), format!("--group={user}:0")]);
-        name_files(&mut tar);
-        let ended = tar.stdout(archive.try_clone()?).status()?;
-        if ended.success() { Ok(()) } else { Err(io::Error::other(format!("tar: {ended}"))) }
-    });
-    packed.context(ErrorKind::Other, format_args!("packing {}", file.display()))
+fn read(file: &Path) -> Result<Vec<u8>> {
+    RealDisk.read(file).context(ErrorKind::NotFound, file.display())
+}
+
+fn publish(file: PathBuf, bundle: &Bundle, user: &str) -> Result<PathBuf> {
+    let written = RealDisk.publish(&file, &bundle.to_tar(user)?);
+    written.context(ErrorKind::Other, format_args!("packing {}", file.display()))?;
+    Ok(file)
+}
+
+/// Lists the files and folders at any depth below a folder, each folder before its content.
+pub(super) fn paths_below(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for name in RealDisk.list(folder).context(ErrorKind::Other, folder.display())? {
+        let path = folder.join(name);
+        let below = if path.is_dir() { paths_below(&path)? } else { Vec::new() };
+        paths.push(path);
+        paths.extend(below);
+    }
+    Ok(paths)
 }
 
 /// Returns the identity of a node's disk, which changes at every start. It is empty for a node that does not vote.
@@ -173,45 +197,45 @@ pub(super) fn is_restored(node: &Node) -> bool {
     fs::read(node.data_dir.join(RESTORED_MARK)).is_ok_and(|mark| mark == disk_identity(node))
 }
 
-/// Returns a node's secrets and certificates, as its machine is to have them.
-fn node_files(cluster: &Cluster, node: &Node) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+/// Lists a node's secrets and certificates.
+fn sources(cluster: &Cluster, node: &Node) -> Vec<(PathBuf, Kind)> {
     let mut files = Vec::new();
-    let read = |file: &Path| RealDisk.read(file).context(ErrorKind::NotFound, file.display());
     let for_payouts = cluster.payout_secrets_of(node);
-    for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
-        let found = read(&secret)?;
+    for secret in cluster.secrets_of(node) {
         let is_own = secret.ends_with(format!("{}.key", node.id));
-        let content = if is_own && !wrap::is_plain(&found) {
-            found
-        } else {
-            file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?
-        };
         let is_for_browsers = secret.ends_with("edge.key") || secret.ends_with(format!("{OFFICE}.key"));
-        let certificate = (is_own || is_for_browsers).then(|| secret.with_extension("crt"));
-        for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {
-            files.push((file.clone(), read(&file)?));
+        if is_own {
+            files.push((secret.with_file_name("ca.crt"), Kind::Public));
         }
-        files.push((secret, content));
+        if is_own || is_for_browsers {
+            files.push((secret.with_extension("crt"), Kind::Public));
+        }
+        let kind = match is_own {
+            true => Kind::OwnKey,
+            false if for_payouts.contains(&secret) => Kind::PayoutSecret,
+            false => Kind::Key,
+        };
+        files.push((secret, kind));
     }
-    files.extend(payout_files(cluster, node)?);
-    Ok(files)
+    files.extend(cluster.public_payout_files_of(node).into_iter().map(|file| (file, Kind::Public)));
+    // Control nodes warn before the balancers' certificate expires.
+    if node.plays(NodeRole::Control) && cluster.balancers().next().is_some() {
+        files.extend(cluster.tls_dir.iter().map(|tls| (tls.join(SITE).with_extension("crt"), Kind::Public)));
+    }
+    files
 }
 
-/// Returns the back end's files as a node is to have them; none unless it is a payer.
-fn payout_files(cluster: &Cluster, node: &Node) -> Result<Vec<(PathBuf, Vec<u8>)>> {
-    let Some(settings) = cluster.payout_of(node) else { return Ok(Vec::new()) };
-    // A file that the payer could not use is found here, and not during the event.
-    providers::open(settings, &Surroundings::real()).context(ErrorKind::Invalid, "packing [payout]")?;
-    let mut files = Vec::new();
-    for file in cluster.payout_secrets_of(node) {
-        let text = RealDisk.read(&file).and_then(|found| wrap::unwrapped(&found));
-        let text = text.context(ErrorKind::Invalid, file.display())?;
-        let content = file_for(node, str::from_utf8(&text).context(ErrorKind::Invalid, file.display())?)?;
-        files.push((file, content));
+/// Returns a file as a node's machine is to get it.
+fn content_for(node: &Node, file: &Path, kind: Kind) -> Result<Vec<u8>> {
+    let found = read(file)?;
+    let is_wrapped_by_command = || !wrap::is_plain(&found) && wrap::opened_by_identity(&found).is_none();
+    match kind {
+        Kind::Public => Ok(found),
+        Kind::OwnKey if is_wrapped_by_command() => Ok(found),
+        Kind::OwnKey | Kind::Key => file_for(node, &(read_secret(&RealDisk, file)? + "\n")),
+        Kind::PayoutSecret => {
+            let text = wrap::unwrapped(&found).context(ErrorKind::Invalid, file.display())?;
+            file_for(node, str::from_utf8(&text).context(ErrorKind::Invalid, file.display())?)
+        }
     }
-    for file in cluster.public_payout_files_of(node) {
-        let content = RealDisk.read(&file).context(ErrorKind::NotFound, file.display())?;
-        files.push((file, content));
-    }
-    Ok(files)
 }

@@ -7,15 +7,18 @@
 //!
 //! Invariant: a disk is moved, not copied, and only if it has not voted since the restore.
 
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
 
 use admin::config::Node;
 use admin::error::{Context, ErrorKind, Result};
-use world::disk::{Disk, RealDisk, sync_dir};
+use tar::Builder;
+use world::disk::{Disk, RealDisk, publish_with, sync_dir};
 
 use super::ClusterDir;
-use super::bundle::{NODE_USER, RESTORED_MARK, disk_identity, is_restored, pack};
+use super::bundle::{NODE_USER, RESTORED_MARK, disk_identity, is_restored, paths_below};
+use crate::bundle::private_header;
 
 impl ClusterDir {
     /// Marks the data directories as made by a restore. The nodes must have stopped.
@@ -42,20 +45,33 @@ impl ClusterDir {
     /// Returns the archives of restored data that are here, or that [`ClusterDir::pack_restored_data`] would write.
     pub fn restored_data(&self) -> Result<Vec<PathBuf>> {
         let nodes = self.cluster()?.nodes;
-        let restored = nodes.iter().filter(|node| is_restored(node) || self.data_file(node).exists());
-        Ok(restored.map(|node| self.data_file(node)).collect())
+        Ok(nodes
+            .iter()
+            .filter(|node| self.has_restored_data(node))
+            .map(|node| self.data_file(node))
+            .collect())
     }
 
-    fn data_file(&self, node: &Node) -> PathBuf {
+    /// Returns true if a node's restored data is here, packed or not.
+    pub fn has_restored_data(&self, node: &Node) -> bool {
+        is_restored(node) || self.data_file(node).exists()
+    }
+
+    /// Returns the path of the archive of a node's restored data.
+    pub fn data_file(&self, node: &Node) -> PathBuf {
         self.dir.join(format!("{}-data.tar", node.id))
     }
 
     fn move_to_archive(&self, node: &Node) -> Result<()> {
-        let own = self.inside(&node.data_dir)?;
-        pack(&self.data_file(node), NODE_USER, |tar| {
-            tar.arg(format!("--exclude={}", own.join(RESTORED_MARK).display()));
-            tar.arg("--directory").arg(&self.dir).arg(own);
-        })?;
+        let mut paths = vec![self.inside(&node.data_dir)?.to_owned()];
+        for path in paths_below(&node.data_dir)? {
+            if path != node.data_dir.join(RESTORED_MARK) {
+                paths.push(self.inside(&path)?.to_owned());
+            }
+        }
+        let archive = self.data_file(node);
+        let written = publish_with(&archive, |file| pack(&self.dir, &paths, file));
+        written.context(ErrorKind::Other, format_args!("packing {}", archive.display()))?;
         // It is renamed first, so that a repeat never packs a half-deleted disk.
         let packed = self.dir.join(format!("{}.packed", node.id));
         let doing = format!("deleting {}, which is packed", node.data_dir.display());
@@ -63,4 +79,19 @@ impl ClusterDir {
         sync_dir(&self.dir).context(ErrorKind::Other, &doing)?;
         fs::remove_dir_all(&packed).context(ErrorKind::Other, &doing)
     }
+}
+
+/// Writes the files and folders at these paths below `dir` to an archive.
+fn pack(dir: &Path, paths: &[PathBuf], archive: &mut File) -> io::Result<()> {
+    let mut builder = Builder::new(BufWriter::new(archive));
+    for path in paths {
+        let source = File::open(dir.join(path))?;
+        let metadata = source.metadata()?;
+        if metadata.is_dir() {
+            builder.append_data(&mut private_header(NODE_USER, None)?, path.join(""), io::empty())?;
+        } else {
+            builder.append_data(&mut private_header(NODE_USER, Some(metadata.len()))?, path, source)?;
+        }
+    }
+    builder.into_inner()?.flush()
 }

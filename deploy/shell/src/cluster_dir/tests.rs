@@ -133,7 +133,7 @@ fn only_nodes_that_serve_the_office_get_its_certificate() {
     let office = Some(Office { url: None, ports: [(id("a1"), PORTS.office)].into() });
     let shape = Shape { office, ..nodes.into() };
     let made = ClusterDir::create(dir.path(), "gala", shape, 2, None, Purpose::Production).expect("made");
-    made.install_office_certificate(b"certificate", "key").expect("written");
+    made.install_certificate("office", b"certificate", "key").expect("written");
     for (name, serves) in [("a1", true), ("b1", false)] {
         let names = tar(&["--list"], &made.bundle(id(name)).expect("packed"));
         assert_eq!(["office.crt", "office.key"].map(|file| names.contains(file)), [serves; 2], "{names}");

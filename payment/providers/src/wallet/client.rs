@@ -10,11 +10,12 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use payment::payout::provider::{Answer, Provider, Transfer};
 use payment::payout::settings::Settings;
+use ticket::money::Fen;
 use world::net::{self, HttpError, WebClient, WebRequest};
 use world::text::excerpt;
 use world::{Clock, UnixMs};
 
-use super::contract::{Kind, Reply, Request, Status};
+use super::contract::{CURRENCY, Kind, Reply, Request, Status};
 use super::signature::{Secrets, Stamp};
 use crate::retry_after;
 use crate::setup::{SetupError, Surroundings};
@@ -22,6 +23,10 @@ use crate::setup::{SetupError, Surroundings};
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Maximum length of the wallet's text in a message.
 const REASON_CHARS_MAX: usize = 200;
+/// An order that nobody ever sends. Only the ids of checks begin with `ck`, and theirs are random.
+const UNUSED_ID: &str = "ck000000000000000000000000000000";
+/// The payee and the event of that order.
+const UNUSED_NAME: &str = "payout-check";
 
 /// Statuses of requests that a wallet, or its gateway, did not act on.
 const REJECTIONS: [StatusCode; 4] =
@@ -69,6 +74,27 @@ impl Wallet {
         let secrets = Secrets::load(surroundings.disk, settings.secret_file.as_ref().ok_or_else(missing)?)?;
         let (url, client) = surroundings.web_client(settings)?;
         Ok(Wallet::new(client, url.target(), secrets, Arc::clone(&surroundings.clock)))
+    }
+
+    /// Checks that the wallet accepts our signature, and we its, by a question about an unused id. It pays nothing.
+    pub async fn check(&self) -> Result<(), String> {
+        let question = Request {
+            kind: Kind::Ask,
+            id: UNUSED_ID.to_owned(),
+            payee: UNUSED_NAME.to_owned(),
+            fen: Fen::new(1),
+            currency: CURRENCY.to_owned(),
+            event: UNUSED_NAME.to_owned(),
+        };
+        match self.call(question).await {
+            // A wallet may block a payee whom it does not know.
+            Answer::Absent | Answer::Blocked(_) => Ok(()),
+            Answer::Paused(why) | Answer::Rejected(why) | Answer::Unknown(why) => Err(why),
+            Answer::Throttled(_) => Err("the wallet wants no calls now: try again later".to_owned()),
+            _ => {
+                Err("the wallet holds an order that it was never sent: run `hongbao payout check`".to_owned())
+            }
+        }
     }
 
     pub(super) fn sign(&self, request: &Request) -> Signed {

@@ -1,4 +1,4 @@
-//! Judges the expiry of treasurers' tokens, and of the certificates of the treasury and the nodes. Pure.
+//! Judges the expiry of treasurers' tokens, and of the certificates of the treasury, the balancers and the nodes. Pure.
 
 use world::UnixMs;
 
@@ -12,6 +12,7 @@ const RENEWERS: usize = 2;
 pub(super) fn notices(facts: &Facts) -> Vec<Notice> {
     let mut notices = Vec::from_iter(token_notice(facts));
     notices.extend(treasury_notice(facts));
+    notices.extend(site_notice(facts));
     notices.extend(facts.certificates.iter().filter_map(|certificate| node_notice(certificate, facts.now)));
     notices
 }
@@ -49,6 +50,18 @@ fn treasury_notice(facts: &Facts) -> Option<Notice> {
         format!("The treasury's certificate expires in {days} days. Issue a new one, and copy it there.");
     let zh = format!("财务服务的证书将在 {days} 天后到期。请签发新证书，并复制到财务的机器。");
     Some(Notice::new(Code::TreasuryCertificateExpiring, en, zh, Some(Fix::IssueCertificates)))
+}
+
+fn site_notice(facts: &Facts) -> Option<Notice> {
+    let days = days_if_soon(facts.site_certificate?, facts.now)?;
+    let en = format!(
+        "The phones' certificate expires in {days} days. Replace tls/site.crt and tls/site.key, and run `cluster \
+         apply`."
+    );
+    let zh = format!(
+        "手机端的证书将在 {days} 天后到期。请替换 tls/site.crt 和 tls/site.key，再运行 cluster apply。"
+    );
+    Some(Notice::new(Code::SiteCertificateExpiring, en, zh, None))
 }
 
 fn node_notice(certificate: &NodeCertificate, now: UnixMs) -> Option<Notice> {

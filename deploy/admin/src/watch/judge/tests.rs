@@ -50,6 +50,7 @@ fn at(now: u64) -> Facts {
         treasury: None,
         treasurer_tokens: vec![UnixMs(now + 90 * DAY); 2],
         certificates: Vec::new(),
+        site_certificate: None,
     }
 }
 

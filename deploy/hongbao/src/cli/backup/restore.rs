@@ -166,6 +166,10 @@ fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
     let dir = quoted(&restored.dir);
     let mut steps = match cluster.is_dev() {
         true => vec![format!("Start it: `hongbao dev up --dir {dir}`")],
+        false if cluster.install.is_some() => vec![
+            format!("Name the new machines in cluster.toml, and bring them up: `hongbao cluster apply --dir {dir}`"),
+            "Give each treasurer the new cluster.toml.".to_owned(),
+        ],
         false => vec![
             format!("Issue certificates for the new machines: `hongbao tls issue --dir {dir}`"),
             format!("Pack the nodes, their data and the treasury: `hongbao cluster bundle --dir {dir}`"),

@@ -12,7 +12,7 @@ use treasury::setup::RECOVERY_KEY_FILE;
 use zeroize::Zeroizing;
 
 #[derive(Debug, Args)]
-pub(super) struct BucketArgs {
+pub(in crate::cli) struct BucketArgs {
     /// Address of a bucket's service, such as https://oss-cn-shanghai.aliyuncs.com
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
     endpoint: Option<String>,
@@ -53,7 +53,7 @@ impl BucketArgs {
 }
 
 /// Reads a bucket's keys from the variables that S3's tools use. They are no options, which other users could see.
-pub(super) fn bucket_keys(backup: &Backup) -> Option<BucketKeys> {
+pub(in crate::cli) fn bucket_keys(backup: &Backup) -> Option<BucketKeys> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let access_key = variable("AWS_ACCESS_KEY_ID")?;
     let secret_key = Zeroizing::new(variable("AWS_SECRET_ACCESS_KEY")?);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use admin::cluster::nodes::{self, NodeStep};
 use admin::config::{Cluster, Node, edit};
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::security::pki::{Authority, NodeRole};
 use clap::Args;
@@ -27,7 +27,7 @@ const DEFAULT_ROLES: [NodeRole; 2] = [NodeRole::Access, NodeRole::Opener];
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Add {
     /// The node, its host and its roles, such as a2=a2.example.org or a2=a2.example.org=settler. The roles are
-    /// access+opener by default. Give only the node in a dev cluster, or if cluster.toml describes it already
+    /// access+opener by default. Give only the node in a dev cluster, on Kubernetes, or if cluster.toml describes it already
     #[arg(value_name = "NODE[=HOST[=ROLES]]", value_parser = newcomer)]
     node: Newcomer,
     /// Make it a storage node, to which `kv rebalance` can move groups. It gets the role voter, and by default no
@@ -65,7 +65,7 @@ struct Added {
     node: Node,
     changed: bool,
     dry_run: bool,
-    /// Absent in a dev cluster, and in a dry run.
+    /// Absent in a dev cluster, in one that `cluster apply` installs, and in a dry run.
     bundle: Option<PathBuf>,
     /// Nodes that have not confirmed the change.
     silent: Vec<NodeId>,
@@ -85,6 +85,7 @@ impl Add {
         let (dir, connected) = self.change.open()?;
         let cluster = &connected.cluster;
         let is_dev = dev::nodes::runs_in(&dir);
+        let is_applied = dir.is_applied(cluster);
         let node = self.describe(cluster, is_dev)?;
         let id = node.id;
         let is_new = cluster.node(id).is_err();
@@ -124,10 +125,10 @@ impl Add {
         warn_of_silent(&added.silent);
         if is_dev {
             dev::nodes::start(dir.path(), id).await?;
-        } else {
+        } else if !is_applied {
             added.bundle = Some(dir.bundle(id)?);
         }
-        added.next = self.next_steps(&dir, &added);
+        added.next = if is_applied { steps_with_apply(&added.node) } else { self.next_steps(&dir, &added) };
         print(format, &added, show)
     }
 
@@ -144,10 +145,11 @@ impl Add {
         let mut node = match (machine, known) {
             (Some(machine), _) => self.place(cluster, id, &machine.host)?,
             (None, Some(known)) if self.base_port.is_none() && self.choices.is_empty() => known.clone(),
-            (None, _) if is_dev => self.place(cluster, id, host_of(voter_of(cluster, id)))?,
+            (None, _) if is_dev => self.place(cluster, id, voter_of(cluster, id).host())?,
             (None, _) => {
-                let message = format!("which machine is {id}? name it: {id}={id}.example.org");
-                return Err(OpError::new(ErrorKind::Invalid, message));
+                let question = format!("which machine is {id}? name it: {id}={id}.example.org");
+                let kubernetes = cluster.kubernetes().context(ErrorKind::Invalid, question)?;
+                self.place(cluster, id, &kubernetes.host_of(id))?
             }
         };
         node.roles = machine.and_then(|machine| machine.roles.clone()).unwrap_or(node.roles);
@@ -170,7 +172,7 @@ impl Add {
     fn edited(&self, text: &str, cluster: &Cluster, node: &Node) -> Result<String> {
         let text = edit::with_node(text, node)?;
         if cluster.office.is_some() && node.plays(NodeRole::Control) {
-            let ports = self.ports(cluster, node.id, host_of(node))?;
+            let ports = self.ports(cluster, node.id, node.host())?;
             return edit::with_office_port(&text, node.id, ports.office);
         }
         if self.choices.iter().any(PortChoice::is_of_office) {
@@ -185,8 +187,7 @@ impl Add {
     fn ports(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Ports> {
         // Later nodes are left out, so that a repeated command chooses the same ports.
         let earlier = cluster.nodes.iter().take_while(|node| node.id != id);
-        let last_on_host =
-            earlier.filter(|node| host_of(node) == host).map(|node| port_of(&node.peers)).max();
+        let last_on_host = earlier.filter(|node| node.host() == host).map(|node| port_of(&node.peers)).max();
         let next_block = last_on_host.map(|port| port.saturating_add(PORTS_PER_NODE));
         let ports = match self.base_port.or(next_block) {
             Some(base_port) => Ports::block(base_port, 0)?,
@@ -234,6 +235,14 @@ impl Add {
     }
 }
 
+fn steps_with_apply(node: &Node) -> Vec<String> {
+    let mut steps = vec!["Install it: `hongbao cluster apply`".to_owned()];
+    if node.groups.is_some() {
+        steps.push("Give it its share of the groups: `hongbao kv rebalance`".to_owned());
+    }
+    steps
+}
+
 /// Refuses a node with plain keys in a cluster whose nodes wrap theirs.
 fn check_wrapping(cluster: &Cluster, node: &Node) -> Result<()> {
     let wrapping = cluster.nodes.iter().find_map(|other| Some((other.id, other.wrap_command.as_ref()?)));
@@ -246,11 +255,6 @@ fn check_wrapping(cluster: &Cluster, node: &Node) -> Result<()> {
 fn voter_of(cluster: &Cluster, id: NodeId) -> &Node {
     let is_it = |node: &&Node| node.id.zone() == id.zone() && cluster.is_voter(node.id);
     cluster.nodes.iter().find(is_it).expect("each zone of a valid cluster has a voter")
-}
-
-fn host_of(node: &Node) -> &str {
-    let (host, _) = node.peers.rsplit_once(':').unwrap_or_default();
-    host.trim_matches(['[', ']'])
 }
 
 fn port_of(address: &str) -> u16 {

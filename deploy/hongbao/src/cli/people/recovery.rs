@@ -10,7 +10,7 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::security::people::PersonRequest;
 use admin::security::recovery::SignedAppointment;
 use serde_json::json;
-use shell::options::{Target, Why};
+use shell::options::{Target, Why, net_to};
 use shell::output::{Format, print};
 use world::subject::PersonRole;
 
@@ -32,7 +32,7 @@ pub(super) async fn appoint(
     }
     let key = RecoveryKey::load(key_file)?.signing_key();
     let cluster = target.cluster()?;
-    let net = cluster.net()?;
+    let net = net_to(&cluster)?;
     let connected = why.give(Connected::without_token(cluster, net));
     let signed = SignedAppointment::prepare(&connected, &key, &name, token, days).await?;
     if is_dry_run {

@@ -112,32 +112,13 @@ impl Add {
             user_claim: self.user_claim.as_deref().unwrap_or(DEFAULT_USER_CLAIM).to_owned(),
             user_prefix: self.user_prefix.clone().unwrap_or_default(),
             allowance_claim: self.allowance_claim.clone(),
-            keys: if self.is_url() { self.published_keys().await? } else { self.fixed_keys()? },
+            keys: key_source(&self.file, self.ca.as_deref()).await?,
         };
         settings.validate().context(ErrorKind::Invalid, "adding the issuer")?;
         Ok(match single_key(&settings) {
             Some(key) => Addition::Key(Box::new(SessionKey { key, issuer: Some(settings.issuer) })),
             None => Addition::Issuer(settings),
         })
-    }
-
-    fn fixed_keys(&self) -> Result<KeySource> {
-        ErrorKind::Invalid.unless(self.ca.is_none(), || "--ca is only for an https URL".to_owned())?;
-        let keys = read_key_file(&RealDisk, Path::new(&self.file));
-        Ok(KeySource::Fixed(keys.context(ErrorKind::Invalid, format_args!("reading {}", self.file))?))
-    }
-
-    /// Checks the URL, and tries it from here: a mistake is cheaper to find before a second treasurer is
-    /// asked.
-    async fn published_keys(&self) -> Result<KeySource> {
-        let source = KeyUrl { url: self.file.clone(), ca: self.ca.as_deref().map(read_ca).transpose()? };
-        let location = KeyLocation::of(&source).context(ErrorKind::Invalid, &source.url)?;
-        let note = match location.load(Arc::new(TcpNet), &RealDisk).await {
-            Ok(keys) => format!("{} has the keys {}", source.url, list(&keys)),
-            Err(error) => format!("warning: this machine cannot load {}: {error}", source.url),
-        };
-        eprintln!("{}", printable(&note));
-        Ok(KeySource::Published(source))
     }
 
     /// Returns a node's copy of the keys. A copy from another URL is ignored: it belongs to an issuer of the
@@ -175,6 +156,26 @@ impl Add {
             )
         })
     }
+}
+
+/// Reads a login service's keys from a file, or checks their URL and tries it from here: a mistake is cheaper to find
+/// before a second treasurer is asked.
+pub(in crate::cli) async fn key_source(named: &str, ca: Option<&Path>) -> Result<KeySource> {
+    if !named.contains("://") {
+        if ca.is_some() {
+            return Err(OpError::new(ErrorKind::Invalid, "--ca is only for an https URL"));
+        }
+        let keys = read_key_file(&RealDisk, Path::new(named));
+        return Ok(KeySource::Fixed(keys.context(ErrorKind::Invalid, format_args!("reading {named}"))?));
+    }
+    let source = KeyUrl { url: named.to_owned(), ca: ca.map(read_ca).transpose()? };
+    let location = KeyLocation::of(&source).context(ErrorKind::Invalid, &source.url)?;
+    let note = match location.load(Arc::new(TcpNet), &RealDisk).await {
+        Ok(keys) => format!("{} has the keys {}", source.url, list(&keys)),
+        Err(error) => format!("warning: this machine cannot load {}: {error}", source.url),
+    };
+    eprintln!("{}", printable(&note));
+    Ok(KeySource::Published(source))
 }
 
 /// Returns the key of an issuer that the first format of the record can hold, which nodes of every version

@@ -264,7 +264,7 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
     for call in documented {
         let call = call.replace(['{', '}'], "");
         scene.clock.advance(2 * KNOWN_FOR);
-        let private = ["journals/c", "snapshot", "b/manifest", "b/backup", "b/files/n"];
+        let private = ["journals/c", "snapshot", "b/manifest", "b/backup", "b/files/n", "payer/check"];
         let is_private = private.iter().any(|end| call.ends_with(end));
         let expected = if call.starts_with("GET") && !is_private { 200 } else { 403 };
         // Without certificates nothing tells nodes from people.

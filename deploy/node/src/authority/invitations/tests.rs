@@ -112,3 +112,16 @@ async fn a_cancelled_invitation_cannot_be_approved() {
     approve(&kv, &id, "bob", NOW).await.expect_err("cancelled");
     assert_eq!(accept_with(&kv, "hers").await, Err(ErrorKind::NotFound));
 }
+
+#[tokio::test]
+async fn a_third_treasurer_of_cluster_init_needs_one_approval() {
+    let kv = LocalKv::new(1);
+    let absent = vec![records::unchanged(&key(WANG), None)];
+    records::write(&kv, absent, vec![first(WANG, Digest::of(b"code"), NOW)]).await.expect("written");
+    set(&kv, "ada", Treasurer, 9).await;
+    set(&kv, "bob", Treasurer, 9).await;
+    let id = request_id(&kv).await;
+    assert!(!has_her_token(&kv).await);
+    approve(&kv, &id, "ada", NOW).await.expect("approved");
+    assert!(has_her_token(&kv).await);
+}

@@ -1,0 +1,75 @@
+//! Names what real money needs and a cluster lacks. Pure.
+//!
+//! `cluster init` and `doctor` show the same sentences.
+
+use serde::Serialize;
+
+use crate::config::Cluster;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Omission {
+    BackEnd,
+    Login,
+    PhonesCertificate,
+    Office,
+    BackupStore,
+    Treasury,
+    Treasurers,
+}
+
+/// The parts of a cluster that its `cluster.toml` does not tell.
+#[derive(Clone, Copy, Debug)]
+pub struct Provided {
+    pub has_login: bool,
+    /// True if the nodes have a certificate for phones of their own.
+    pub has_edge_certificate: bool,
+    pub has_treasury: bool,
+    pub has_treasurers: bool,
+}
+
+impl Omission {
+    /// Returns all that a cluster lacks.
+    pub fn all(cluster: &Cluster, provided: Provided) -> Vec<Omission> {
+        let listeners = &cluster.listeners;
+        let has_proxies = !listeners.proxies.is_empty();
+        let has_balancers = cluster.balancers().next().is_some();
+        let parts = [
+            (Omission::BackEnd, cluster.payout.is_some()),
+            (Omission::Login, provided.has_login),
+            (Omission::PhonesCertificate, has_balancers || has_proxies || provided.has_edge_certificate),
+            (Omission::Office, cluster.office.is_some()),
+            (Omission::BackupStore, cluster.backup.is_some()),
+            (Omission::Treasury, provided.has_treasury),
+            (Omission::Treasurers, provided.has_treasurers),
+        ];
+        parts.into_iter().filter(|(_, is_there)| !is_there).map(|(omission, _)| omission).collect()
+    }
+
+    /// Says what follows from it, and how to add the part later.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Omission::BackEnd => {
+                "no payment back end, so nobody is paid: add [payout] (docs/apps/payouts.md)"
+            }
+            Omission::Login => {
+                "no login service, so only test users can win: connect one (docs/apps/login.md)"
+            }
+            Omission::PhonesCertificate => {
+                "no certificate that phones trust: put a balancer in front (docs/operating/balancers.md)"
+            }
+            Omission::Office => "no office, so finance needs a shell: add [office] (docs/event/office.md)",
+            Omission::BackupStore => {
+                "no backup store, so the loss of two zones loses the books: add one (docs/operating/backup.md)"
+            }
+            Omission::Treasury => {
+                "no treasury, so winners are paid only while a terminal stays open: add one \
+                 (docs/operating/treasury.md)"
+            }
+            Omission::Treasurers => {
+                "fewer than three treasurers, so one lost token stops all approvals: have three accept an \
+                 invitation (docs/operating/people.md)"
+            }
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! `hongbao cluster init`: makes a cluster's directory, with all that real money needs.
+//!
+//! Invariant: a directory has its `cluster.toml` only once everything that was asked for is there, so a failed
+//! command can be repeated.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use admin::backup::BucketKeys;
+use admin::config::{Backup, Cluster, Node, OFFICE, SITE};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::security::invitations::new_code;
+use admin::security::people::{check_name, check_not_treasury};
+use payment::payout::settings::{Backend, Settings};
+use providers::Surroundings;
+use providers::wallet::Secrets;
+use shell::cluster_dir::{ClusterDir, Purpose, SECRETS, Shape};
+use ticket::digest::Digest;
+use treasury::directory::write_file;
+use treasury::setup::Setup;
+use world::clock::SystemClock;
+use world::disk::{Disk, RealDisk};
+use world::subject::NodeRole;
+use world::{Clock, ZoneId, wrap};
+use zeroize::Zeroizing;
+
+use crate::balancer;
+
+const WALLET_SECRET: &str = "secrets/wallet.secret";
+
+/// A certificate chain and its key, in PEM.
+pub struct KeyPair {
+    chain: String,
+    key: Zeroizing<String>,
+}
+
+/// The wishes for a new cluster.
+pub struct Description {
+    pub shape: Shape,
+    pub treasurers: u8,
+    /// The back end, with paths that are valid from the working directory. A wallet without a secret gets a new one.
+    pub payout: Option<Settings>,
+    pub site_certificate: Option<KeyPair>,
+    pub office_certificate: Option<KeyPair>,
+    pub backup: Option<(Backup, Option<BucketKeys>)>,
+    /// The names of the first treasurers.
+    pub invited: Vec<String>,
+}
+
+/// A new cluster, with the secrets that are shown once.
+pub struct Created {
+    pub dir: ClusterDir,
+    /// The code of each treasurer's invitation.
+    pub codes: BTreeMap<String, String>,
+    pub wallet_secret: Option<Zeroizing<String>>,
+    pub recovery_key: Option<PathBuf>,
+    /// The file of the identity that has wrapped the operators' keys.
+    pub identity: Option<PathBuf>,
+}
+
+/// A file of the back end, by its path in the cluster's directory.
+struct PayoutFile {
+    path: PathBuf,
+    content: Zeroizing<Vec<u8>>,
+}
+
+impl KeyPair {
+    /// Reads both files. `Invalid` unless they belong together.
+    pub fn read(chain: &Path, key: &Path) -> Result<KeyPair> {
+        let read = |file: &Path| {
+            world::text::read(&RealDisk, file)
+                .context(ErrorKind::Invalid, format_args!("reading {}", file.display()))
+        };
+        let doing =
+            format!("{} and {} are not a certificate and its key in PEM", chain.display(), key.display());
+        let pair = KeyPair { chain: read(chain)?, key: Zeroizing::new(read(key)?) };
+        world::net::check_key_pair(pair.chain.as_bytes(), pair.key.as_bytes())
+            .context(ErrorKind::Invalid, doing)?;
+        Ok(pair)
+    }
+}
+
+/// Returns the first node of each zone that fits.
+fn first_of_each_zone(nodes: &mut [Node], fits: impl Fn(&Node) -> bool) -> Vec<&mut Node> {
+    let mut firsts: BTreeMap<ZoneId, &mut Node> = BTreeMap::new();
+    for node in nodes.iter_mut().filter(|node| fits(node)) {
+        if firsts.get(&node.id.zone()).is_none_or(|first| node.id < first.id) {
+            firsts.insert(node.id.zone(), node);
+        }
+    }
+    firsts.into_values().collect()
+}
+
+impl Description {
+    /// Returns true if it names more than nodes and their office.
+    pub fn names_services(&self) -> bool {
+        let has_people = self.shape.first_start.is_some() || !self.invited.is_empty();
+        has_people || self.payout.is_some() || self.site_certificate.is_some() || self.backup.is_some()
+    }
+
+    /// Returns the cluster that [`Description::create`] would describe. It writes nothing, and calls no store.
+    pub fn try_create(mut self, dir: &Path) -> Result<Cluster> {
+        self.place_services()?;
+        self.invite()?;
+        self.gather_payout_files()?;
+        let mut cluster =
+            ClusterDir::try_create(dir, name_of(dir), self.shape, self.treasurers, self.payout)?;
+        cluster.backup = self.backup.map(|(backup, _)| backup);
+        Ok(cluster)
+    }
+
+    pub async fn create(mut self, dir: &Path) -> Result<Created> {
+        self.place_services()?;
+        let codes = self.invite()?;
+        let (files, wallet_secret) = self.gather_payout_files()?;
+        let name = name_of(dir);
+        ClusterDir::try_create(dir, name, self.shape.clone(), self.treasurers, self.payout.clone())?;
+        // Only with a store, which has these keys too: otherwise the loss of the identity would lose the money.
+        let identity = if self.backup.is_some() { shell::identity::wrap_own_keys()? } else { None };
+        let made = ClusterDir::create(
+            dir,
+            name,
+            self.shape.clone(),
+            self.treasurers,
+            self.payout.take(),
+            Purpose::Production,
+        )?;
+        match self.complete(&made, &files).await {
+            Ok(recovery_key) => Ok(Created { dir: made, codes, wallet_secret, recovery_key, identity }),
+            Err(error) => {
+                RealDisk.remove(&made.cluster_file()).context(ErrorKind::Other, &error)?;
+                Err(error)
+            }
+        }
+    }
+
+    /// Writes the files that `cluster.toml` names, and sets the store up. Returns the recovery key's file.
+    async fn complete(self, dir: &ClusterDir, files: &[PayoutFile]) -> Result<Option<PathBuf>> {
+        let cluster = dir.cluster()?;
+        let secrets: Vec<PathBuf> =
+            cluster.payers().flat_map(|node| cluster.payout_secrets_of(node)).collect();
+        for PayoutFile { path, content } in files {
+            let path = dir.path().join(path);
+            write_file(&path, content, secrets.contains(&path))?;
+        }
+        for (name, pair) in [(SITE, self.site_certificate), (OFFICE, self.office_certificate)] {
+            pair.iter().try_for_each(|KeyPair { chain, key }| {
+                dir.install_certificate(name, chain.as_bytes(), key)
+            })?;
+        }
+        let Some((backup, bucket_keys)) = self.backup else { return Ok(None) };
+        let setup = Setup { dir, backup, bucket_keys, wraps: dir.wraps_operators_key()? };
+        let (store, prepared) = setup.run(SystemClock::new().now()).await?;
+        store.check_owner()?;
+        Ok(prepared.recovery_key)
+    }
+
+    /// Gives each zone a payer and a balancer, if the description calls for them.
+    fn place_services(&mut self) -> Result<()> {
+        let nodes = &mut self.shape.nodes;
+        let needs_payers = self.payout.as_ref().is_some_and(|payout| payout.backend != Backend::File);
+        if needs_payers && !nodes.iter().any(|node| node.plays(NodeRole::Payer)) {
+            for voter in first_of_each_zone(nodes, |node| node.plays(NodeRole::Voter)) {
+                voter.roles.insert(NodeRole::Payer);
+            }
+        }
+        if self.site_certificate.is_some() {
+            balancer::check_roles(nodes)?;
+            let hosts = first_of_each_zone(nodes, balancer::serves_all_calls);
+            self.shape.install.get_or_insert_default().balancers = hosts.iter().map(|node| node.id).collect();
+        }
+        Ok(())
+    }
+
+    /// Generates the invitations' codes, and puts their digests into the description.
+    fn invite(&mut self) -> Result<BTreeMap<String, String>> {
+        let mut codes = BTreeMap::new();
+        for name in &self.invited {
+            check_name(name)?;
+            check_not_treasury(name)?;
+            let code = new_code()?;
+            self.shape
+                .first_start
+                .get_or_insert_default()
+                .invitations
+                .insert(name.clone(), Digest::of(code.as_bytes()));
+            if codes.insert(name.clone(), code).is_some() {
+                return Err(OpError::new(
+                    ErrorKind::Invalid,
+                    format!("{name} is invited twice: name another person"),
+                ));
+            }
+        }
+        Ok(codes)
+    }
+
+    /// Reads the back end's files, and gives them places in the cluster's directory. Also returns a new secret.
+    fn gather_payout_files(&mut self) -> Result<(Vec<PayoutFile>, Option<Zeroizing<String>>)> {
+        let Some(payout) = &mut self.payout else { return Ok((Vec::new(), None)) };
+        let needs_secret = payout.backend == Backend::Wallet && payout.secret_file.is_none();
+        if !needs_secret && payout.backend != Backend::File {
+            providers::open(payout, &Surroundings::real()).context(ErrorKind::Invalid, "the back end")?;
+        }
+        let mut files = Vec::new();
+        let wallet_secret = payout.secret_file.clone();
+        for (number, file) in (1..).zip(payout.files_mut()) {
+            let content = RealDisk.read(file).and_then(|found| wrap::unwrapped(&found));
+            let content = content.context(ErrorKind::Invalid, format_args!("reading {}", file.display()))?;
+            // The number keeps the file apart from the cluster's own, and from another of the same name.
+            let name = format!("payout-{number}-{}", file.file_name().unwrap_or_default().display());
+            *file = if wallet_secret.as_ref() == Some(file) {
+                WALLET_SECRET.into()
+            } else {
+                Path::new(SECRETS).join(name)
+            };
+            files.push(PayoutFile { path: file.clone(), content });
+        }
+        if !needs_secret {
+            return Ok((files, None));
+        }
+        let secret =
+            Secrets::text_of(&world::rng::secret_bytes().context(ErrorKind::Other, "generating a secret")?);
+        payout.secret_file = Some(WALLET_SECRET.into());
+        files.push(PayoutFile {
+            path: WALLET_SECRET.into(),
+            content: Zeroizing::new(secret.as_bytes().to_vec()),
+        });
+        Ok((files, Some(secret)))
+    }
+}
+
+/// Returns the name of the cluster in a directory.
+pub fn name_of(dir: &Path) -> &str {
+    dir.file_name().and_then(|name| name.to_str()).unwrap_or("hongbao")
+}

@@ -1,0 +1,302 @@
+//! The platform of Kubernetes: one Secret for each part, and one release of `deploy/chart` for all.
+//!
+//! Invariants: the release's values change only for the parts that are being installed, so a pod that Kubernetes
+//! moves meanwhile keeps its image and its settings. A node's pod restarts only when it is deleted.
+
+mod fitness;
+mod tools;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use admin::config::{Cluster, Kubernetes, TREASURY};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use shell::cluster_dir::NODE_USER;
+use ticket::digest::Digest;
+use world::NodeId;
+use world::wrap::Identity;
+
+use self::fitness::items;
+use self::tools::{get, kubectl};
+use crate::agent::session::Session;
+use crate::part::{Digests, Installed, Part};
+use crate::platform::{Inspection, Payload, Platform, Restart};
+
+const PART_LABEL: &str = "hongbao/part";
+const REVISION_ANNOTATION: &str = "hongbao/revision";
+/// Any pod may have an address in these. The network policy lets only balancers reach the users' port.
+const PRIVATE_NETWORKS: [&str; 5] =
+    ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
+/// The chart's values whose change needs no restart. They change the text of `cluster.toml`, and so reach the release.
+const VALUES_BESIDE_PODS: [&str; 3] = ["balancerService", "officeService", "networkPolicy"];
+
+pub struct Pods {
+    cluster: Cluster,
+    settings: Kubernetes,
+    /// Time that a pod has to start.
+    timeout: Duration,
+    /// The release's parts by name.
+    released: BTreeMap<String, Released>,
+}
+
+/// The chart's values of one part.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Released {
+    kind: String,
+    image: String,
+    zone: Option<String>,
+    /// True for a storage node.
+    votes: bool,
+    ports: BTreeMap<String, u16>,
+    /// The id of the cluster whose data a node's volume has.
+    cluster: String,
+    /// `None` while a node's pod only waits for restored data.
+    digests: Option<Digests>,
+    /// The text that a pod is annotated with. It changes when the pod has to restart.
+    revision: String,
+}
+
+fn name_of(part: &Part) -> String {
+    match part {
+        Part::Node(id) => id.to_string(),
+        Part::Balancer(id) => format!("balancer-{id}"),
+        Part::Treasury(_) => TREASURY.to_owned(),
+    }
+}
+
+fn selector(part: &Part) -> String {
+    format!("--selector={PART_LABEL}={}", name_of(part))
+}
+
+impl Pods {
+    pub fn new(cluster: &Cluster, settings: &Kubernetes, timeout: Duration) -> Pods {
+        Pods { cluster: cluster.clone(), settings: settings.clone(), timeout, released: BTreeMap::new() }
+    }
+
+    fn ports_of(&self, id: NodeId) -> Result<BTreeMap<String, u16>> {
+        let node = self.cluster.node(id)?;
+        let named = [
+            ("raft", &node.raft),
+            ("peers", &node.peers),
+            ("edge", &node.edge),
+            ("admin", &node.admin),
+            ("etcd", &node.etcd),
+        ];
+        let office = self.cluster.office_of(node);
+        let named = named
+            .into_iter()
+            .chain(node.link.iter().map(|it| ("link", it)))
+            .chain(office.iter().map(|it| ("office", it)));
+        let port_of = |address: &str| node.listens_at(address).rsplit(':').next()?.parse().ok();
+        Ok(named.filter_map(|(name, address)| Some((name.to_owned(), port_of(address)?))).collect())
+    }
+
+    /// Puts a part into the values of the next upgrade.
+    fn release(&mut self, part: &Part, digests: Option<Digests>) -> Result<()> {
+        let (kind, beside) = match part {
+            Part::Node(id) => ("node", Some(id)),
+            Part::Balancer(id) => ("balancer", Some(id)),
+            Part::Treasury(_) => ("treasury", None),
+        };
+        let image = self.settings.image.clone();
+        let at_start = digests.map(|digests| (digests.settings, digests.keys));
+        let released = Released {
+            kind: kind.to_owned(),
+            zone: beside.map(|id| self.settings.zones[&id.zone()].clone()),
+            votes: part.node().is_some_and(|id| self.cluster.is_storage_node(id)),
+            ports: part.node().map(|id| self.ports_of(id)).transpose()?.unwrap_or_default(),
+            cluster: self.cluster.disk_mark().to_owned(),
+            revision: Digest::of(&ticket::control::encode(&(&image, at_start))).to_string(),
+            image,
+            digests,
+        };
+        self.released.insert(name_of(part), released);
+        Ok(())
+    }
+
+    fn upgrade(&self) -> Result<()> {
+        let mut values = json!(self.settings.values);
+        values["parts"] = json!(self.released);
+        tools::upgrade(&self.settings.namespace, &values)
+    }
+
+    /// Writes a part's Secret, with its namespace. A part keeps its identity, which has wrapped keys on its volume.
+    fn write_secret(&self, part: &Part, bundle: &[u8]) -> Result<()> {
+        let namespace = self.place(part);
+        let name = name_of(part);
+        if get(&namespace, &["namespace", &namespace])?.is_null() {
+            tools::apply(
+                &json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }),
+            )?;
+        }
+        let known = get(&namespace, &["secret", &name])?["data"]["identity"].as_str().map(str::to_owned);
+        let identity = known.unwrap_or_else(|| BASE64.encode(Identity::generate().to_text().as_bytes()));
+        tools::apply(&json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name, "namespace": namespace },
+            "data": { "bundle.tar": BASE64.encode(bundle), "identity": identity },
+        }))
+    }
+
+    /// Deletes the pods of these nodes, and waits for their end. Their StatefulSets make new ones.
+    fn delete_pods(&self, nodes: impl Iterator<Item = NodeId>) -> Result<()> {
+        let pods: Vec<String> = nodes.map(|id| format!("{id}-0")).collect();
+        if pods.is_empty() {
+            return Ok(());
+        }
+        let timeout = format!("--timeout={}s", self.timeout.as_secs());
+        let mut arguments = vec!["delete", "pod", "--ignore-not-found", &timeout];
+        arguments.extend(pods.iter().map(String::as_str));
+        kubectl(&self.settings.namespace, &arguments).map(drop)
+    }
+
+    /// Waits until a part's pod meets a condition of `kubectl`, and shows its log if it does not.
+    fn await_pod(&mut self, part: &Part, condition: &[&str]) -> Result<()> {
+        let timeout = format!("--timeout={}s", self.timeout.as_secs());
+        match kubectl(&self.place(part), &[condition, &[&timeout]].concat()) {
+            Ok(_) => Ok(()),
+            Err(error) => {
+                Err(OpError::new(error.kind, format!("{part} is not up: {error}\n{}", self.log(part))))
+            }
+        }
+    }
+
+    fn installed(&self, part: &Part) -> Result<Installed> {
+        let namespace = self.place(part);
+        let released = self.released.get(&name_of(part));
+        let pods = get(&namespace, &["pods", &selector(part)])?;
+        let is_running = |pod: &&Value| {
+            pod["metadata"]["deletionTimestamp"].is_null()
+                && pod["status"]["containerStatuses"][0]["state"]["running"].is_object()
+        };
+        let pod = items(&pods).find(is_running);
+        let revision = pod.map(|pod| &pod["metadata"]["annotations"][REVISION_ANNOTATION]);
+        let current =
+            released.filter(|released| revision.is_some_and(|revision| *revision == *released.revision));
+        let claim =
+            part.node().map(|id| get(&namespace, &["persistentvolumeclaim", &format!("data-{id}-0")]));
+        let has_volume = claim.transpose()?.is_some_and(|claim| claim["status"]["phase"] == "Bound");
+        let owner = released.map_or(self.cluster.disk_mark(), |released| &released.cluster);
+        Ok(Installed {
+            is_running: pod.is_some() && released.is_some_and(|released| released.digests.is_some()),
+            has_program: released.is_some_and(|released| released.image == self.settings.image),
+            digests: current.and_then(|released| released.digests),
+            disk: has_volume.then(|| owner.to_owned()),
+        })
+    }
+}
+
+impl Platform for Pods {
+    fn treasuries(&self) -> Vec<Part> {
+        self.cluster.backup.iter().map(|_| Part::Treasury(self.settings.treasury_namespace())).collect()
+    }
+
+    fn definition(&self, part: &Part) -> String {
+        let zone = part.node().map(|id| &self.settings.zones[&id.zone()]);
+        let mut of_pods = self.settings.values.clone();
+        of_pods.retain(|name, _| !VALUES_BESIDE_PODS.contains(&name));
+        json!((zone, of_pods)).to_string()
+    }
+
+    fn place(&self, part: &Part) -> String {
+        match part {
+            Part::Treasury(namespace) => namespace.clone(),
+            Part::Node(_) | Part::Balancer(_) => self.settings.namespace.clone(),
+        }
+    }
+
+    fn inspect(&mut self, cluster: &Cluster, wanted: &BTreeMap<Part, Digests>) -> Result<Inspection> {
+        let namespace = &self.settings.namespace;
+        let machines = get(namespace, &["nodes"])?;
+        let findings =
+            fitness::findings(cluster, &self.settings, &machines, &get(namespace, &["storageclasses"])?);
+        if !findings.is_empty() {
+            return Err(OpError::new(
+                ErrorKind::Refused,
+                format!("{}\nNothing was changed.", findings.join("\n")),
+            ));
+        }
+        let released = serde_json::from_value::<Option<_>>(tools::values(namespace)?["parts"].clone());
+        self.released =
+            released.context(ErrorKind::Conflict, "reading the values of the release")?.unwrap_or_default();
+        let installed =
+            wanted.keys().map(|part| Ok((part.clone(), self.installed(part)?))).collect::<Result<_>>()?;
+        let networks = PRIVATE_NETWORKS.iter().filter(|_| cluster.balancers().next().is_some());
+        let balancer_addresses = networks.map(|network| network.parse().expect("a network")).collect();
+        Ok(Inspection { installed, balancer_addresses })
+    }
+
+    fn restore(&mut self, nodes: &[(NodeId, PathBuf)]) -> Result<()> {
+        for (node, _) in nodes {
+            self.write_secret(&Part::Node(*node), b"")?;
+            self.release(&Part::Node(*node), None)?;
+        }
+        self.upgrade()?;
+        self.delete_pods(nodes.iter().map(|(node, _)| *node))?;
+        for (node, archive) in nodes {
+            let pod = format!("pod/{node}-0");
+            self.await_pod(&Part::Node(*node), &["wait", "--for=create", &pod])?;
+            self.await_pod(&Part::Node(*node), &["wait", "--for=jsonpath={.status.phase}=Running", &pod])?;
+            let mut agent = Command::new("kubectl");
+            agent.args([
+                "--namespace",
+                &self.settings.namespace,
+                "exec",
+                "--stdin",
+                &pod,
+                "--",
+                "hongbao",
+                "cluster",
+                "agent",
+            ]);
+            Session::start(&mut agent)?
+                .restore(*node, self.cluster.disk_mark(), archive)
+                .map_err(|error| error.of(*node))?;
+        }
+        Ok(())
+    }
+
+    fn install(&mut self, payloads: &[Payload], restart: Restart) -> Result<()> {
+        let nodes = payloads.iter().filter_map(|payload| payload.part.node());
+        // A pod that the upgrade creates needs no restart.
+        let with_pods: Vec<NodeId> = nodes.filter(|id| self.released.contains_key(&id.to_string())).collect();
+        for Payload { part, digests, bundle } in payloads {
+            self.write_secret(part, &bundle.to_tar(NODE_USER)?)?;
+            self.release(part, Some(*digests))?;
+        }
+        self.upgrade()?;
+        if restart == Restart::Yes {
+            self.delete_pods(with_pods.into_iter())?;
+        }
+        for Payload { part, digests, .. } in payloads {
+            if restart == Restart::No {
+                // A change of its pod makes the kubelet fetch the Secret now, instead of within minutes.
+                let files = format!("hongbao/files={}", digests.files);
+                kubectl(&self.place(part), &["annotate", "pods", "--overwrite", &selector(part), &files])?;
+            } else if part.node().is_none() {
+                self.await_pod(part, &["rollout", "status", &format!("deployment/{}", name_of(part))])?;
+            }
+        }
+        Ok(())
+    }
+
+    fn uninstall(&mut self, part: &Part, _place: &str) -> Result<()> {
+        self.released.remove(&name_of(part));
+        self.upgrade()?;
+        kubectl(&self.place(part), &["delete", "secret", "--ignore-not-found", &name_of(part)]).map(drop)
+    }
+
+    fn log(&mut self, part: &Part) -> String {
+        let namespace = self.place(part);
+        let commands: [&[&str]; 2] =
+            [&["logs", "--tail=15", &selector(part)], &["get", "events", "--field-selector=type=Warning"]];
+        commands
+            .map(|arguments| kubectl(&namespace, arguments).unwrap_or_else(|error| error.message))
+            .concat()
+    }
+}
