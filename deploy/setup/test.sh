@@ -9,9 +9,10 @@ names=("${@:2}")
 case $tier in
   none) ;;
   short) profile=default chosen=("${names[@]}") ;;
-  long) profile=long chosen=(--ignored --skip bench_ "${names[@]}") ;;
+  long) profile=long chosen=(--ignored --skip bench_ --skip kubernetes_ "${names[@]}") ;;
   bench) profile=long chosen=(--ignored "${names[@]:-bench_}") ;;
-  *) echo "there is no tier $tier: name short, long or bench, or none to install packages only" >&2; exit 2 ;;
+  kubernetes) profile=long chosen=(--ignored kubernetes_) ;;
+  *) echo "there is no tier $tier: name short, long, bench or kubernetes, or none to install packages only" >&2; exit 2 ;;
 esac
 
 cd "$(dirname "$0")/../.."
@@ -32,6 +33,7 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
   "python3-venv  tests that install a package of PyPI  compgen -G '/usr/lib/python3*/ensurepip'" \
   "tini  the gate: collects orphaned processes as any init  command -v tini" \
   "nginx  the tests of deploy/nginx  command -v /usr/sbin/nginx" \
+  "openssh-client  tests of cluster apply  command -v ssh" \
   "openssl  the test of what auditors run  command -v openssl" \
   "nodejs  a real OpenID provider, for the test of logins  command -v node" \
   "npm  installs that provider  command -v npm" \

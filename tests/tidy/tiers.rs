@@ -1,11 +1,11 @@
-//! Every test runs in exactly one of `make test`, `make test-long` and `make bench`.
+//! Every test runs in exactly one of `make test`, `make test-long`, `make test-kubernetes` and `make bench`.
 //!
-//! Test runners cannot select by the reason of an `ignore`, so benchmarks are also marked by their names.
+//! Test runners cannot select by the reason of an `ignore`, so the last two tiers are also marked by their names.
 
 use crate::source::{files, report};
 
 const LONG: &str = "#[ignore = \"long: ";
-const BENCH: &str = "#[ignore = \"bench: ";
+const NAMED_TIERS: [&str; 2] = ["bench", "kubernetes"];
 
 fn is_test_attribute(line: &str) -> bool {
     line == "#[test]" || line.starts_with("#[tokio::test")
@@ -14,12 +14,16 @@ fn is_test_attribute(line: &str) -> bool {
 /// Returns what is wrong with the marks of a test, given its attributes and its name.
 fn fault(attributes: &[&str], name: &str) -> Option<&'static str> {
     let ignore = attributes.iter().find(|line| line.starts_with("#[ignore"));
-    let is_bench = ignore.is_some_and(|line| line.starts_with(BENCH));
-    if is_bench != name.starts_with("bench_") {
-        return Some("a benchmark has both a name that begins with `bench_` and the reason \"bench: …\"");
+    let by_reason =
+        NAMED_TIERS.into_iter().find(|tier| ignore.is_some_and(|line| line.contains(&format!("\"{tier}: "))));
+    if by_reason != NAMED_TIERS.into_iter().find(|tier| name.starts_with(&format!("{tier}_"))) {
+        return Some(
+            "a benchmark has both the name `bench_…` and the reason \"bench: …\"; likewise for `kubernetes`",
+        );
     }
-    let has_no_tier = !is_bench && ignore.is_some_and(|line| !line.starts_with(LONG));
-    has_no_tier.then_some("the reason of an ignored test begins with \"long: \" or \"bench: \"")
+    let has_no_tier = by_reason.is_none() && ignore.is_some_and(|line| !line.starts_with(LONG));
+    has_no_tier
+        .then_some("the reason of an ignored test begins with \"long: \", \"bench: \" or \"kubernetes: \"")
 }
 
 #[test]
@@ -68,4 +72,5 @@ fn marks_that_do_not_fit_are_found() {
     assert!(fault(&[bench], "it_is_fast").is_some());
     assert!(fault(&[long], "bench_it_is_fast").is_some());
     assert!(fault(&[], "bench_it_is_fast").is_some());
+    assert!(fault(&[long], "kubernetes_runs_it").is_some());
 }

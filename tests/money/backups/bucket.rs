@@ -1,60 +1,25 @@
 //! Two treasurers run an event whose store is a bucket of MinIO, lose every machine in mid-slot, and finish it.
 
-use std::fs;
-use std::net::TcpStream;
 use std::process::Command;
 
-use tempfile::TempDir;
-use tests::{Background, Endpoint, eventually, free_base_port, here, run};
+use tests::minio::{ACCESS_KEY, BUCKET, Minio, SECRET_KEY};
+use tests::{eventually, run};
 
 use super::company::{BackEnd, Company, FINISH, SPONSORS};
 
-const BUCKET: &str = "backups";
-const ACCESS_KEY: &str = "finance";
-const SECRET_KEY: &str = "only-for-this-test";
-
-/// A server on this machine with one empty bucket. It ends with the test.
-struct Minio {
-    _server: Background,
-    _home: TempDir,
-    address: String,
-}
-
-impl Minio {
-    fn start() -> Minio {
-        let program = run(&mut Command::new(here().join("../deploy/setup/minio.sh"))).expect(0).out;
-        let home = tempfile::tempdir().expect("a directory");
-        let data = home.path().join("data");
-        fs::create_dir_all(data.join(BUCKET)).expect("created");
-        let address = format!("127.0.0.1:{}", free_base_port());
-        let mut command = Command::new(program.trim());
-        command.args(["server", "--quiet", "--address", &address]).arg(data).env("HOME", home.path());
-        command.env("MINIO_ROOT_USER", ACCESS_KEY).env("MINIO_ROOT_PASSWORD", SECRET_KEY);
-        let mut server = Background::start(command.env("MINIO_UPDATE", "off").env("MINIO_BROWSER", "off"));
-        let endpoint = Endpoint { address: address.clone(), tls: None };
-        eventually("MinIO serves", || {
-            assert_eq!(server.0.try_wait().expect("a child"), None, "MinIO has ended");
-            TcpStream::connect(&address).ok()?;
-            let health = run(endpoint.curl("/minio/health/cluster").arg("--fail"));
-            (health.code == 0).then_some(())
-        });
-        Minio { _server: server, _home: home, address }
-    }
-
-    /// Prepares a command line that ends with the store's URL, with the bucket's endpoint and keys.
-    fn command(&self, company: &Company, line: &str) -> Command {
-        let line = format!("{line} s3://{BUCKET}/gala --endpoint http://{}", self.address);
-        let mut command = company.bare_command(&line);
-        command.env("AWS_ACCESS_KEY_ID", ACCESS_KEY).env("AWS_SECRET_ACCESS_KEY", SECRET_KEY);
-        command
-    }
+/// Prepares a command line that ends with the store's URL, with the bucket's endpoint and keys.
+fn with_bucket(minio: &Minio, company: &Company, line: &str) -> Command {
+    let line = format!("{line} s3://{BUCKET}/gala --endpoint http://{}", minio.address);
+    let mut command = company.bare_command(&line);
+    command.env("AWS_ACCESS_KEY_ID", ACCESS_KEY).env("AWS_SECRET_ACCESS_KEY", SECRET_KEY);
+    command
 }
 
 fn company_with_bucket(minio: &Minio) -> Company {
     let mut company = Company::without_store(BackEnd::OutsideWallet);
     company.appoint_two_treasurers();
     company.cluster.run("dev down").expect(0);
-    run(minio.command(&company, "backup init").args(["--dir", company.cluster.dir()])).expect(0);
+    run(with_bucket(minio, &company, "backup init").args(["--dir", company.cluster.dir()])).expect(0);
     company.put_key_into_safe();
     company.cluster.up_again();
     company.await_no_notice();
@@ -95,7 +60,7 @@ fn an_event_that_is_restored_from_bucket_and_key_alone_ends_with_each_wallet_and
 
     company.lose_everything();
     company.wallet.as_mut().expect("a wallet").restart();
-    let account = company.restore_by(minio.command(&company, "backup restore --from"));
+    let account = company.restore_by(with_bucket(&minio, &company, "backup restore --from"));
     assert_eq!(account["lost"].as_array().map(Vec::len), Some(0), "{account}");
     for line in ["payout resume", "resume"] {
         company.insists(&format!("{line} --build BUILD --yes")).expect(0);

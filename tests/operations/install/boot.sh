@@ -1,25 +1,29 @@
 #!/bin/sh
-# A bare machine, for tests/operations/install.rs: boot.sh a1
+# Runs a machine with systemd until this script's standard input ends: boot.sh NAME FILES
 #
-# Its files are this machine's, and what it changes is in memory; its network is the namespace of its name. Its first process
-# waits for the service that `systemctl` starts, and becomes it.
+# It starts with FILES, and what it changes is in memory. Its network is the namespace of its name. Its end is a power
+# cut, also if the test is killed.
 set -eu
 name=$1
 dir=/run/machines/$name
-root=$dir/root
-mkdir -p "$root" "$dir/changes" "$dir/work"
-mount -t overlay -o "lowerdir=/,upperdir=$dir/changes,workdir=$dir/work" overlay "$root"
-mount -t proc proc "$root/proc"
-mount --rbind /dev "$root/dev"
-install -m 755 "$(dirname "$0")/systemctl" "$root/usr/bin/systemctl"
-# The test packages the development build, which may load RocksDB from a cache in root's home. Let the node's user reach it.
-folder=$(realpath "$(dirname "$0")/../../../.cache/rocksdb")
-while [ "$folder" != / ]; do
-  [ ! -d "$root$folder" ] || chmod o+x "$root$folder"
-  folder=$(dirname "$folder")
-done
-# As Debian's installer has it: a machine's own name leads to its loopback interface.
-sed "s/^[^ ]* $name[.]/127.0.1.1 $name./" /etc/hosts >"$root/etc/hosts"
-mkfifo "$root/run/service"
+rm -rf "$dir"
+mkdir -p "$dir/root" "$dir/changes" "$dir/work"
 exec >"$dir/log" 2>&1
-exec ip netns exec "$name" chroot "$root" sh -c 'read -r service </run/service && exec $service'
+mount -t overlay -o "lowerdir=$2,upperdir=$dir/changes,workdir=$dir/work" overlay "$dir/root"
+
+# Each machine's systemd needs a control group of its own, below ours.
+groups=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
+group=$groups$(sed -n 's/^0:://p' /proc/self/cgroup)/hongbao-test-$$
+mkdir "$group"
+enter='echo $$ >"$0/cgroup.procs" && exec "$@"'
+see_only_it='umount --recursive --lazy /sys/fs/cgroup && mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec "$@"'
+sh -c "$enter" "$group" unshare --cgroup --mount --pid --fork --mount-proc sh -c "$see_only_it" sh \
+  env SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 SYSTEMD_NSPAWN_LOCK=0 \
+  systemd-nspawn --quiet --boot --register=no --keep-unit --console=passive --resolv-conf=off --link-journal=no \
+  --machine="$name" --directory="$dir/root" --network-namespace-path="/run/netns/$name" </dev/null &
+
+read -r _ || true
+echo 1 >"$group/cgroup.kill"
+wait || true
+until find "$group" -depth -type d -exec rmdir {} + 2>/dev/null; do sleep 0.1; done
+umount --lazy "$dir/root"

@@ -1,0 +1,165 @@
+//! Installs on the cluster that `KUBECONFIG` names, and then changes a setting, drains a machine and loses a volume
+//! under load. tests/README.md says what that cluster needs.
+
+use std::process::Command;
+
+use serde_json::Value;
+use tests::{Ran, eventually, free_base_port, path, run};
+
+use super::crowd::Crowd;
+use super::operator::Operator;
+use super::services::{ISSUER, SITE, Services};
+
+const OWN_PODS: &str = "--pod-selector=app.kubernetes.io/name=hongbao";
+
+/// The test's namespace. At its end, both namespaces are deleted, and a drained machine takes pods again.
+struct Namespace {
+    name: String,
+    drained: Vec<String>,
+}
+
+impl Namespace {
+    fn kubectl(&self, line: &str) -> Ran {
+        run(Command::new("kubectl").args(["--namespace", &self.name]).args(line.split(' ')))
+    }
+
+    fn get(&self, what: &str) -> Value {
+        self.kubectl(&format!("get {what} --output=json")).expect(0).json()
+    }
+
+    fn machines(&self) -> Vec<Value> {
+        self.get("nodes")["items"].as_array().unwrap().clone()
+    }
+
+    fn drain_machine_of(&mut self, pod: &str) {
+        let machine = self.get(pod)["spec"]["nodeName"].as_str().unwrap().to_owned();
+        self.drained.push(machine.clone());
+        self.kubectl(&format!("drain {machine} {OWN_PODS} --delete-emptydir-data --timeout=120s")).expect(0);
+    }
+
+    fn uncordon(&mut self) {
+        for machine in std::mem::take(&mut self.drained) {
+            self.kubectl(&format!("uncordon {machine}"));
+        }
+    }
+}
+
+impl Drop for Namespace {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for line in [
+                "get pods --output=wide",
+                "logs --prefix --tail=15 --selector=app.kubernetes.io/name=hongbao",
+            ] {
+                println!("{}", self.kubectl(line).out);
+            }
+        }
+        self.uncordon();
+        self.kubectl(&format!(
+            "delete namespace {0} {0}-treasury --ignore-not-found --wait=false",
+            self.name
+        ));
+    }
+}
+
+fn zones(machines: &[Value]) -> String {
+    let label = |machine: &Value| {
+        machine["metadata"]["labels"]["topology.kubernetes.io/zone"].as_str().map(str::to_owned)
+    };
+    let zones: std::collections::BTreeSet<String> = machines.iter().filter_map(label).collect();
+    assert!(zones.len() >= 3, "this test needs machines in three zones, and found {zones:?}");
+    zones.into_iter().take(3).collect::<Vec<_>>().join(",")
+}
+
+fn address_of(machine: &Value) -> &str {
+    let addresses = machine["status"]["addresses"].as_array().unwrap();
+    addresses.iter().find(|address| address["type"] == "InternalIP").unwrap()["address"].as_str().unwrap()
+}
+
+/// Returns the address from which this machine reaches another.
+fn own_address(other: &str) -> String {
+    let route = run(Command::new("ip").args(["-json", "route", "get", other])).expect(0).json();
+    route[0]["prefsrc"].as_str().unwrap().to_owned()
+}
+
+fn describe(operator: &Operator, services: &Services, front: &str, namespace: &Namespace) -> String {
+    let image = std::env::var("HONGBAO_TEST_IMAGE").expect("`make test-kubernetes IMAGE=…` names the image");
+    services.issue_site(operator.home());
+    let authority = services.authority();
+    let authority = path(&authority);
+    let line = format!(
+        "hongbao cluster init --image {image} --kubernetes-zones {} --namespace {} --wallet-url {front}/payouts \
+         --wallet-ca-file {authority} --login-issuer {ISSUER} --login-keys {front}/jwks --login-ca-file {authority} \
+         --site-cert site.crt --site-key site.key --backup s3://backups/gala --endpoint {front} --ca-file {authority} \
+         --invite ada --invite bo --invite cy",
+        zones(&namespace.machines()),
+        namespace.name
+    );
+    operator.types(&line).expect(0).out
+}
+
+/// Checks that the disruption budget keeps a second voter while the first is away.
+fn check_budget(namespace: &Namespace) {
+    let machine = namespace.get("pod/c1-0")["spec"]["nodeName"].as_str().unwrap().to_owned();
+    let line = format!(
+        "drain {machine} --pod-selector=hongbao/part=c1 --delete-emptydir-data --dry-run=server --timeout=2s"
+    );
+    if namespace.get("statefulset/b1")["status"]["readyReplicas"] != 1 {
+        namespace.kubectl(&line).says(1, &["disruption budget"]);
+    }
+}
+
+#[test]
+#[ignore = "kubernetes: needs a cluster with three zones, and an image"]
+fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_lost_volume() {
+    let mut namespace =
+        Namespace { name: format!("hongbao-test-{}", std::process::id()), drained: Vec::new() };
+    let machines = namespace.machines();
+    let here = own_address(address_of(&machines[0]));
+    let port = free_base_port();
+    let mut services = Services::start(&here, port);
+    let operator = Operator::new();
+    let printed = describe(&operator, &services, &format!("https://{here}:{port}"), &namespace);
+    services.share_secret(&printed);
+    operator.apply("");
+    assert!(operator.apply("").is_empty());
+    operator.accept(&printed, "ada");
+    operator.admit(&printed, "bo");
+    operator.launch_demo();
+
+    let door_port = &namespace.get("service/balancer")["spec"]["ports"][0]["nodePort"];
+    let pods = namespace.get("pods --selector=app.kubernetes.io/component=balancer");
+    let door =
+        |pod: &Value| (SITE.to_owned(), format!("{}:{door_port}", pod["status"]["hostIP"].as_str().unwrap()));
+    let crowd = Crowd::new(
+        &services.login,
+        pods["items"].as_array().unwrap().iter().map(door).collect(),
+        services.authority(),
+    );
+    crowd.during("a changed setting", || {
+        operator.change_setting(20_000);
+        assert_eq!(operator.apply(""), ["restart", "restart", "restart", "run"]);
+    });
+    crowd.during("a renewed certificate", || {
+        operator.types("hongbao tls issue a1").expect(0);
+        assert_eq!(operator.apply(""), ["refresh"]);
+    });
+    crowd.during("a drained machine", || {
+        namespace.drain_machine_of("pod/b1-0");
+        check_budget(&namespace);
+        crowd.win();
+        namespace.uncordon();
+        operator.await_all_zones();
+    });
+    crowd.during("a lost volume", || {
+        namespace.kubectl("delete persistentvolumeclaim/data-c1-0 pod/c1-0").expect(0);
+        eventually("c1 waits with an empty disk", || {
+            operator.types("hongbao status").out.contains("member replace").then_some(())
+        });
+        assert_ne!(namespace.get("statefulset/c1")["status"]["readyReplicas"], 1);
+        assert_eq!(operator.apply(""), ["admit"]);
+    });
+    crowd.check_paid(&services.wallet);
+    operator.agree("event finish --build build --out closing --grace 0");
+    crowd.check_paid(&services.wallet);
+}
