@@ -51,7 +51,7 @@ impl Containers {
         ]);
         serve.current_dir(self.operator.home()).env_remove("HONGBAO_CLUSTER");
         let log = File::options().create(true).append(true).open(self.operator.file(&format!("{node}.log")));
-        Background(serve.stderr(log.unwrap()).spawn().unwrap())
+        Background(serve.stderr(log.expect("a log")).spawn().expect("started"))
     }
 
     fn address(&self, zone: u16, port: u16) -> String {
@@ -80,7 +80,7 @@ fn a_node_is_ready_only_while_it_votes_and_never_with_an_empty_disk() {
     containers.operator.types("hongbao doctor").says(0, &["no login service", "no backup store"]);
 
     drop(c1);
-    fs::remove_dir_all(containers.operator.file("volume-c1")).unwrap();
+    fs::remove_dir_all(containers.operator.file("volume-c1")).expect("removed");
     let _c1 = containers.start("c1");
     eventually("c1 asks for its votes", || {
         containers.await_probe(2, "/readyz", 503).contains("its disk has no vote").then_some(())
@@ -102,7 +102,7 @@ fn a_new_bundle_is_taken_up_without_a_restart_and_a_broken_one_changes_nothing()
 
     operator.types("hongbao tls issue a1").expect(0);
     containers.mount_bundles();
-    let new = fs::read_to_string(operator.file("gala/tls/a1.crt")).unwrap();
+    let new = fs::read_to_string(operator.file("gala/tls/a1.crt")).expect("readable");
     let client = format!("openssl s_client -connect {} || true", containers.address(0, ADMIN));
     eventually("a1 shows its new certificate", || {
         operator.types(&client).out.contains(new.trim()).then_some(())
@@ -120,17 +120,21 @@ fn the_invited_treasurers_join_and_the_payers_find_a_wrong_secret() {
     for name in ["ada", "ada", "bo", "cy"] {
         operator.accept(&containers.printed, name);
     }
-    assert_eq!(operator.json("person list").as_object().unwrap().len(), 1, "the others need an approval");
+    assert_eq!(
+        operator.json("person list").as_object().expect("an object").len(),
+        1,
+        "the others need an approval"
+    );
     operator.admit(&containers.printed, "bo");
     operator.admit(&containers.printed, "cy");
     let link = super::operator::link_of(&containers.printed, "ada");
     assert_ne!(operator.types(&format!("hongbao person token thief.token --invitation '{link}'")).code, 0);
 
     let payer = Endpoint { address: containers.address(0, ADMIN), tls: Some(operator.file("gala/tls")) };
-    let token = tests::bearer(fs::read_to_string(operator.file("ada.token")).unwrap().trim());
+    let token = tests::bearer(fs::read_to_string(operator.file("ada.token")).expect("readable").trim());
     let check = || payer.ask("GET /v1/payer/check", &[&token], "").json();
     assert!(check().1["problem"].is_string(), "{:?}", check());
-    fs::copy(operator.file("gala/secrets/wallet.secret"), wallet.secret_file()).unwrap();
+    fs::copy(operator.file("gala/secrets/wallet.secret"), wallet.secret_file()).expect("copied");
     wallet.restart();
     assert_eq!(check(), (200, serde_json::json!({ "problem": null })));
 }

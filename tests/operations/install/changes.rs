@@ -76,8 +76,9 @@ fn add_and_remove_a_node(operator: &Operator, machines: &mut Machines) {
 
 fn hide_behind_a_jump_host(machines: &mut Machines) {
     machines.boot(&["vault"]);
-    let settings = fs::read_to_string(SSH_CONFIG).unwrap();
-    fs::write(SSH_CONFIG, format!("{settings}Host ?1.example.org\n  ProxyJump vault.example.org\n")).unwrap();
+    let settings = fs::read_to_string(SSH_CONFIG).expect("readable");
+    fs::write(SSH_CONFIG, format!("{settings}Host ?1.example.org\n  ProxyJump vault.example.org\n"))
+        .expect("written");
     for node in NODES {
         ip(&format!("route add blackhole {}", address_of(node)));
     }

@@ -60,7 +60,7 @@ impl<'s> Crowd<'s> {
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap()
+        self.seen.lock().expect("no user has panicked")
     }
 
     fn post(&self, door: usize, call: &str, token: &str, body: &Value) -> Option<Value> {
@@ -105,7 +105,7 @@ impl<'s> Crowd<'s> {
             return false;
         }
         let opened = self.call(number, "open", &token, &json!({ "ticket": shaken["ticket"] }));
-        self.seen().told_fen.insert(user, opened["amount_fen"].as_u64().unwrap());
+        self.seen().told_fen.insert(user, opened["amount_fen"].as_u64().expect("an amount"));
         true
     }
 

@@ -14,8 +14,8 @@ const SERVICES: &str = "--wallet-url https://wallet.example.org/payouts --login-
                         --treasury vault --invite ada --invite 王芳 --invite cy";
 
 fn settings(operator: &Operator) -> Value {
-    let text = fs::read_to_string(operator.file("gala/cluster.toml")).unwrap();
-    json!(text.parse::<toml::Table>().unwrap())
+    let text = fs::read_to_string(operator.file("gala/cluster.toml")).expect("readable");
+    json!(text.parse::<toml::Table>().expect("TOML"))
 }
 
 #[test]
@@ -28,13 +28,17 @@ fn a_cluster_for_real_money_is_described_by_one_command_with_its_keys_wrapped() 
     let shown = operator.json(&format!("cluster init {NODES} {SERVICES}"));
     assert_eq!(shown["omissions"], json!([]));
     assert_eq!(shown["bundles"], json!([]));
-    let link = shown["invitations"]["王芳"].as_str().unwrap();
-    let code = link.strip_prefix("https://a1.example.org:7007/#invite=").unwrap();
+    let link = shown["invitations"]["王芳"].as_str().expect("a text");
+    let code = link.strip_prefix("https://a1.example.org:7007/#invite=").expect("a link to the office");
     assert_eq!(operator.types(&format!("grep -r {code} gala")).code, 1, "the code is stored");
     let settings = settings(&operator);
     assert_eq!(settings["install"]["balancers"], json!(["a1", "b1", "c1"]));
     assert!(
-        settings["node"].as_array().unwrap().iter().all(|node| node["roles"].to_string().contains("payer"))
+        settings["node"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .all(|node| node["roles"].to_string().contains("payer"))
     );
 
     operator.types("hongbao token issue --user 7").expect(0);

@@ -28,11 +28,11 @@ impl Namespace {
     }
 
     fn machines(&self) -> Vec<Value> {
-        self.get("nodes")["items"].as_array().unwrap().clone()
+        self.get("nodes")["items"].as_array().expect("a list").clone()
     }
 
     fn drain_machine_of(&mut self, pod: &str) {
-        let machine = self.get(pod)["spec"]["nodeName"].as_str().unwrap().to_owned();
+        let machine = self.get(pod)["spec"]["nodeName"].as_str().expect("a text").to_owned();
         self.drained.push(machine.clone());
         self.kubectl(&format!("drain {machine} {OWN_PODS} --delete-emptydir-data --timeout=120s")).expect(0);
     }
@@ -72,14 +72,16 @@ fn zones(machines: &[Value]) -> String {
 }
 
 fn address_of(machine: &Value) -> &str {
-    let addresses = machine["status"]["addresses"].as_array().unwrap();
-    addresses.iter().find(|address| address["type"] == "InternalIP").unwrap()["address"].as_str().unwrap()
+    let addresses = machine["status"]["addresses"].as_array().expect("a list");
+    addresses.iter().find(|address| address["type"] == "InternalIP").expect("an address")["address"]
+        .as_str()
+        .expect("a text")
 }
 
 /// Returns the address from which this machine reaches another.
 fn own_address(other: &str) -> String {
     let route = run(Command::new("ip").args(["-json", "route", "get", other])).expect(0).json();
-    route[0]["prefsrc"].as_str().unwrap().to_owned()
+    route[0]["prefsrc"].as_str().expect("a text").to_owned()
 }
 
 fn describe(operator: &Operator, services: &Services, front: &str, namespace: &Namespace) -> String {
@@ -100,7 +102,7 @@ fn describe(operator: &Operator, services: &Services, front: &str, namespace: &N
 
 /// Checks that the disruption budget keeps a second voter while the first is away.
 fn check_budget(namespace: &Namespace) {
-    let machine = namespace.get("pod/c1-0")["spec"]["nodeName"].as_str().unwrap().to_owned();
+    let machine = namespace.get("pod/c1-0")["spec"]["nodeName"].as_str().expect("a text").to_owned();
     let line = format!(
         "drain {machine} --pod-selector=hongbao/part=c1 --delete-emptydir-data --dry-run=server --timeout=2s"
     );
@@ -129,11 +131,12 @@ fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_lost_vo
 
     let door_port = &namespace.get("service/balancer")["spec"]["ports"][0]["nodePort"];
     let pods = namespace.get("pods --selector=app.kubernetes.io/component=balancer");
-    let door =
-        |pod: &Value| (SITE.to_owned(), format!("{}:{door_port}", pod["status"]["hostIP"].as_str().unwrap()));
+    let door = |pod: &Value| {
+        (SITE.to_owned(), format!("{}:{door_port}", pod["status"]["hostIP"].as_str().expect("a text")))
+    };
     let crowd = Crowd::new(
         &services.login,
-        pods["items"].as_array().unwrap().iter().map(door).collect(),
+        pods["items"].as_array().expect("a list").iter().map(door).collect(),
         services.authority(),
     );
     crowd.during("a changed setting", || {

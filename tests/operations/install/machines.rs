@@ -27,7 +27,7 @@ pub fn script(name: &str) -> Command {
 }
 
 fn number_of(name: &str) -> usize {
-    NAMES.iter().position(|known| *known == name).unwrap()
+    NAMES.iter().position(|known| *known == name).expect("a known machine")
 }
 
 pub fn address_of(name: &str) -> String {
@@ -35,8 +35,8 @@ pub fn address_of(name: &str) -> String {
 }
 
 fn write(file: &str, content: &str) {
-    fs::create_dir_all(Path::new(file).parent().unwrap()).unwrap();
-    fs::write(file, content).unwrap();
+    fs::create_dir_all(Path::new(file).parent().expect("a folder")).expect("made");
+    fs::write(file, content).expect("written");
 }
 
 impl Machines {
@@ -61,7 +61,7 @@ impl Machines {
         write(&format!("{ADDED}/etc/hosts"), &hosts);
 
         run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", KEY])).expect(0);
-        write(&format!("{ADDED}/etc/ssh/keys"), &fs::read_to_string(format!("{KEY}.pub")).unwrap());
+        write(&format!("{ADDED}/etc/ssh/keys"), &fs::read_to_string(format!("{KEY}.pub")).expect("readable"));
         write(&format!("{ADDED}/etc/ssh/sshd_config.d/keys.conf"), "AuthorizedKeysFile /etc/ssh/keys\n");
         let options = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\nBatchMode yes";
         write(SSH_CONFIG, &format!("User admin\nIdentityFile {KEY}\n{options}\n"));
@@ -77,7 +77,7 @@ impl Machines {
     pub fn trust(certificate: &Path) {
         write(
             &format!("{ADDED}/etc/ssl/certs/ca-certificates.crt"),
-            &fs::read_to_string(certificate).unwrap(),
+            &fs::read_to_string(certificate).expect("readable"),
         );
     }
 
@@ -87,7 +87,10 @@ impl Machines {
             ip(&format!("link set dev port{} up", number_of(name)));
             let mut boot = script("tests/operations/install/boot.sh");
             boot.arg(name).arg(format!("{ADDED}:{}", path(&self.debian))).stdin(Stdio::piped());
-            assert!(self.running.insert((*name).to_owned(), boot.spawn().unwrap()).is_none(), "{name} runs");
+            assert!(
+                self.running.insert((*name).to_owned(), boot.spawn().expect("started")).is_none(),
+                "{name} runs"
+            );
         }
         for name in names {
             eventually(&format!("{name} has booted"), || (on(name, "true").code == 0).then_some(()));
@@ -101,7 +104,7 @@ impl Machines {
     /// Pulls a machine's cable and its plug. Its disk is lost.
     pub fn destroy(&mut self, name: &str) {
         cut_off(name);
-        self.running.remove(name).unwrap().wait().unwrap();
+        self.running.remove(name).expect("a machine that runs").wait().expect("ended");
     }
 }
 
@@ -134,7 +137,7 @@ impl Drop for Machines {
                 println!("{name}:\n{}{}", log.out, log.err);
             }
             // This closes its input first.
-            machine.wait().unwrap();
+            machine.wait().expect("ended");
         }
     }
 }

@@ -30,11 +30,14 @@ pub struct Terminal {
 
 /// Returns the blocks of commands on a page.
 pub fn blocks(page: &str) -> Vec<String> {
-    page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0.to_owned()).collect()
+    page.split("```sh\n")
+        .skip(1)
+        .map(|rest| rest.split_once("```").expect("the end of a block").0.to_owned())
+        .collect()
 }
 
 pub fn manual(page: &str) -> Vec<String> {
-    blocks(&fs::read_to_string(here().join("../docs/operating").join(page)).unwrap())
+    blocks(&fs::read_to_string(here().join("../docs/operating").join(page)).expect("readable"))
 }
 
 /// Returns the link of a treasurer, from the output of `cluster init`.
@@ -46,12 +49,12 @@ pub fn link_of<'t>(printed: &'t str, name: &str) -> &'t str {
 
 impl Terminal {
     pub fn screen(&self) -> String {
-        String::from_utf8_lossy(&fs::read(&self.screen).unwrap()).into_owned()
+        String::from_utf8_lossy(&fs::read(&self.screen).expect("readable")).into_owned()
     }
 
     /// Returns true once the lines have ended. They must succeed.
     pub fn has_ended(&mut self) -> bool {
-        let status = self.process.0.try_wait().unwrap();
+        let status = self.process.0.try_wait().expect("a child");
         assert!(status.is_none_or(|status| status.success()), "{status:?}:\n{}", self.screen());
         status.is_some()
     }
@@ -73,8 +76,13 @@ impl Terminal {
 
 impl Operator {
     pub fn new() -> Operator {
-        let programs = program().parent().unwrap().to_owned();
-        Operator { home: tempfile::tempdir().unwrap(), programs, authority: None, dir: "gala" }
+        let programs = program().parent().expect("a folder").to_owned();
+        Operator {
+            home: tempfile::tempdir().expect("a temporary directory"),
+            programs,
+            authority: None,
+            dir: "gala",
+        }
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
@@ -82,7 +90,7 @@ impl Operator {
     }
 
     fn prepare(&self, command: &mut Command) {
-        let search = format!("{}:{}", path(&self.programs), std::env::var("PATH").unwrap());
+        let search = format!("{}:{}", path(&self.programs), std::env::var("PATH").expect("a search path"));
         command
             .current_dir(self.home.path())
             .env("PATH", search)
@@ -110,9 +118,9 @@ impl Operator {
 
     /// Starts lines on a terminal, with the answers to their questions typed ahead.
     pub fn start(&self, lines: &str, answers: &str) -> Terminal {
-        fs::write(self.file("answers"), answers).unwrap();
+        fs::write(self.file("answers"), answers).expect("written");
         let (screen, screen_path) =
-            tempfile::NamedTempFile::new_in(self.home.path()).unwrap().keep().unwrap();
+            tempfile::NamedTempFile::new_in(self.home.path()).expect("a file").keep().expect("kept");
         let mut script = Command::new("script");
         self.prepare(script.args([
             "--quiet",
@@ -121,8 +129,8 @@ impl Operator {
             &self.with_cluster(lines),
             "/dev/null",
         ]));
-        script.stdin(File::open(self.file("answers")).unwrap()).stdout(screen).stderr(Stdio::null());
-        Terminal { process: Background(script.spawn().unwrap()), screen: screen_path }
+        script.stdin(File::open(self.file("answers")).expect("opened")).stdout(screen).stderr(Stdio::null());
+        Terminal { process: Background(script.spawn().expect("started")), screen: screen_path }
     }
 
     /// Applies `cluster.toml`, and returns the kinds of the steps.
@@ -131,26 +139,26 @@ impl Operator {
         print!("{}", applied.err);
         applied.json()["steps"]
             .as_array()
-            .unwrap()
+            .expect("a list")
             .iter()
-            .map(|it| it["step"].as_str().unwrap().to_owned())
+            .map(|it| it["step"].as_str().expect("a text").to_owned())
             .collect()
     }
 
     pub fn edit(&self, from: &str, to: &str) {
         let file = self.file(self.dir).join("cluster.toml");
-        let text = fs::read_to_string(&file).unwrap();
+        let text = fs::read_to_string(&file).expect("readable");
         assert!(text.contains(from), "{from} is not in {text}");
-        fs::write(file, text.replace(from, to)).unwrap();
+        fs::write(file, text.replace(from, to)).expect("written");
     }
 
     /// Changes a setting that nodes read at their start.
     pub fn change_setting(&self, timeout_ms: u32) {
         let file = self.file(self.dir).join("cluster.toml");
-        let mut settings: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
+        let mut settings: toml::Table = fs::read_to_string(&file).expect("readable").parse().expect("TOML");
         let listeners = settings.entry("listeners").or_insert_with(|| toml::Table::new().into());
-        listeners.as_table_mut().unwrap().insert("request_timeout_ms".to_owned(), timeout_ms.into());
-        fs::write(file, toml::to_string(&settings).unwrap()).unwrap();
+        listeners.as_table_mut().expect("a table").insert("request_timeout_ms".to_owned(), timeout_ms.into());
+        fs::write(file, toml::to_string(&settings).expect("TOML")).expect("written");
     }
 
     pub fn accept(&self, printed: &str, name: &str) {
@@ -180,7 +188,9 @@ impl Operator {
         if listed.code != 0 {
             return;
         }
-        for (id, _) in listed.json().as_object().unwrap().iter().filter(|(_, it)| it["state"] == "waiting") {
+        for (id, _) in
+            listed.json().as_object().expect("an object").iter().filter(|(_, it)| it["state"] == "waiting")
+        {
             types(&format!("approve {id} --yes")).expect(0);
         }
     }

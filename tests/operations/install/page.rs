@@ -24,7 +24,7 @@ fn download(services: &Services) -> Operator {
         .env("DPKG_DEB_COMPRESSOR_TYPE", "none"))
     .expect(0);
     run(script("deploy/debian/archive.sh").arg(&package)).expect(0);
-    fs::remove_file(package).unwrap();
+    fs::remove_file(package).expect("removed");
     services.issue_site(operator.home());
     operator.programs = operator.file("nowhere");
     operator.authority = Some(services.authority());
@@ -42,7 +42,7 @@ fn install(operator: &mut Operator, services: &mut Services, block: &str) -> Str
     println!("{printed}\ninstalled {} ms after `cluster init`", clock.now().0 - described.0);
     assert!(!printed.contains("Left out"));
     operator.programs = operator.file("hongbao/bin");
-    fs::rename(operator.file("gala/recovery.key"), operator.file("safe.key")).unwrap();
+    fs::rename(operator.file("gala/recovery.key"), operator.file("safe.key")).expect("moved");
     printed
 }
 
@@ -67,7 +67,7 @@ fn renew_certificates(operator: &Operator, services: &Services) {
     services.issue_site(&operator.file("gala/tls"));
     operator.types("hongbao tls issue a1").expect(0);
     assert_eq!(operator.apply(""), ["refresh"]);
-    let new = fs::read_to_string(operator.file("gala/tls/site.crt")).unwrap();
+    let new = fs::read_to_string(operator.file("gala/tls/site.crt")).expect("readable");
     for node in NODES {
         let mut client = Command::new("openssl");
         client.args(["s_client", "-connect", &format!("{}:443", address_of(node))]);
@@ -167,7 +167,8 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
 
     lose_everything(&mut operator, &mut machines);
     // The nodes have died in the middle of a slot.
-    operator.agree("event finish --build build --out closing --grace 0 --accept incomplete");
+    operator
+        .agree("event finish --build build --out closing --grace 0 --accept incomplete --reason restored");
     crowd.check_paid(&services.wallet);
 }
 

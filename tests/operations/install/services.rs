@@ -77,7 +77,7 @@ impl Services {
     }
 
     pub fn start(ip: &str, port: u16) -> Services {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().expect("a temporary directory");
         openssl(dir.path(), "ca", "");
         issue(dir.path(), "front", &format!("DNS:*.example.org,IP:{ip}"));
         let wallet = SampleWallet::start();
@@ -89,7 +89,7 @@ impl Services {
             .replace("@WALLET@", &wallet.port.to_string())
             .replace("@LOGIN@", &login.issuer())
             .replace("@BUCKET@", &bucket.address);
-        fs::write(dir.path().join("nginx.conf"), settings).unwrap();
+        fs::write(dir.path().join("nginx.conf"), settings).expect("written");
         let front = Background::start(
             Command::new("/usr/sbin/nginx").args(["-c", "nginx.conf", "-p"]).arg(dir.path()),
         );
@@ -105,7 +105,7 @@ impl Services {
     pub fn issue_site(&self, folder: &Path) {
         issue(self.dir.path(), "site", &format!("DNS:{SITE}"));
         for file in ["site.crt", "site.key"] {
-            fs::copy(self.dir.path().join(file), folder.join(file)).unwrap();
+            fs::copy(self.dir.path().join(file), folder.join(file)).expect("copied");
         }
     }
 
@@ -113,7 +113,7 @@ impl Services {
     pub fn share_secret(&mut self, printed: &str) {
         let secret = printed.split_whitespace().find(|word| word.starts_with("whsec_"));
         fs::write(self.wallet.secret_file(), secret.unwrap_or_else(|| panic!("no secret in {printed}")))
-            .unwrap();
+            .expect("written");
         self.wallet.restart();
     }
 }

@@ -34,9 +34,9 @@ fn released() -> PathBuf {
 
 fn install_by_hand(operator: &Operator, release: &Path) {
     for name in ["deploy", "hongbao.deb"] {
-        std::os::unix::fs::symlink(release.join(name), operator.file(name)).unwrap();
+        std::os::unix::fs::symlink(release.join(name), operator.file(name)).expect("linked");
     }
-    let page = std::fs::read_to_string(release.join("docs/operating/install.md")).unwrap();
+    let page = std::fs::read_to_string(release.join("docs/operating/install.md")).expect("readable");
     operator.start(&blocks(&page)[0], "").wait(None, || {});
     let keys = format!("{ISSUER}/jwks --issuer {ISSUER} --audience gala");
     operator.types(&format!("hongbao session keys add login {keys} --yes")).expect(0);
@@ -44,12 +44,13 @@ fn install_by_hand(operator: &Operator, release: &Path) {
 
 /// Does what `docs/apps/payouts.md` says.
 fn add_wallet(operator: &Operator, services: &Services) {
-    std::fs::copy(services.wallet.secret_file(), operator.file("gala/secrets/wallet.secret")).unwrap();
+    std::fs::copy(services.wallet.secret_file(), operator.file("gala/secrets/wallet.secret"))
+        .expect("copied");
     let roles = r#"roles = ["voter", "control", "access", "opener", "settler", "payer"]"#;
     operator.edit("[[node]]", &format!("[[node]]\n{roles}"));
-    let mut file = OpenOptions::new().append(true).open(operator.file("gala/cluster.toml")).unwrap();
+    let mut file = OpenOptions::new().append(true).open(operator.file("gala/cluster.toml")).expect("opened");
     let table = "backend = 'wallet'\nurl = 'https://wallet.example.org/payouts'\nsecret_file = 'secrets/wallet.secret'";
-    writeln!(file, "\n[payout]\n{table}").unwrap();
+    writeln!(file, "\n[payout]\n{table}").expect("written");
 }
 
 #[test]

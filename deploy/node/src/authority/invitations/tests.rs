@@ -116,7 +116,7 @@ async fn a_cancelled_invitation_cannot_be_approved() {
 #[tokio::test]
 async fn a_third_treasurer_of_cluster_init_needs_one_approval() {
     let kv = LocalKv::new(1);
-    let absent = vec![records::unchanged(&key(WANG), None)];
+    let absent = vec![records::unchanged(key(WANG), None)];
     records::write(&kv, absent, vec![first(WANG, Digest::of(b"code"), NOW)]).await.expect("written");
     set(&kv, "ada", Treasurer, 9).await;
     set(&kv, "bob", Treasurer, 9).await;
