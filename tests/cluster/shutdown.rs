@@ -121,7 +121,8 @@ fn a_demo_that_is_told_to_stop_leaves_no_node() {
     let mut demo = Background::start(Command::new(program()).args(words));
     let status = || operate(path(&cluster), "dev status -o json").out;
     eventually("its nodes serve", || {
-        (status().matches("\"serving\": true").count() == NODES.len()).then_some(())
+        let shown: serde_json::Value = serde_json::from_str(&status()).ok()?;
+        shown["nodes"].as_array()?.iter().all(|node| node["serving"] == true).then_some(())
     });
     run(Command::new("kill").args(["-TERM", &demo.0.id().to_string()])).expect(0);
     assert_eq!(demo.0.wait().expect("our child").code(), Some(1));
