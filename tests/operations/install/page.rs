@@ -116,7 +116,7 @@ fn lose_everything(operator: &mut Operator, machines: &mut Machines) {
         .says(0, &["cluster apply"]);
     let steps = operator.apply("");
     assert!(steps.contains(&"restore".to_owned()), "{steps:?}");
-    operator.agree("payout resume --build build");
+    operator.agree("payout resume --build restored/builds/demo");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
     lose_everything(&mut operator, &mut machines);
     // The nodes have died in the middle of a slot.
     operator
-        .agree("event finish --build build --out closing --grace 0 --accept incomplete --reason restored");
+        .agree("event finish --build restored/builds/demo --out closing --grace 0 --accept incomplete --reason restored");
     crowd.check_paid(&services.wallet);
 }
 
