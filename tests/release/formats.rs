@@ -25,6 +25,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("history", "access/src/ticket_history.rs"),
     ("hold", "purse/hold.rs"),
     ("hold sweep", "payout/log/sweeps.rs"),
+    ("installation", ":INSTALLATION_FORMAT"),
     ("instant list", ":INSTANT_LIST_FORMAT"),
     ("instant list", "plan/src/instant.rs"),
     ("journal", "ticket/src/journal.rs"),

@@ -32,7 +32,7 @@ pub use self::first_start::{FIRST_LOGIN, FIRST_TREASURERS_MAX, FirstStart, check
 pub use self::groups::{
     CONTROL_GROUP, DATA_GROUPS_MAX, GroupList, PARTITIONS_MAX, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name,
 };
-pub use self::install::{Install, Kubernetes, SITE};
+pub use self::install::{INSTALLATION_FORMAT, Install, Kubernetes, SITE};
 pub use self::node::{Node, all_roles};
 pub use self::office::{OFFICE, Office};
 pub use self::raft::Raft;

@@ -6,7 +6,7 @@
 //! ```
 //! Invariant: it describes no wish. Without it, `apply` only forgets what was edited, and which services to stop.
 
-use admin::config::{Cluster, Node};
+use admin::config::{Cluster, INSTALLATION_FORMAT, Node};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use serde::{Deserialize, Serialize};
 use shell::cluster_dir::ClusterDir;
@@ -14,8 +14,6 @@ use world::ZoneId;
 use world::disk::{Disk, RealDisk, is_absent};
 
 use crate::part::Part;
-
-const FORMAT: u32 = 1;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -47,7 +45,11 @@ pub struct Record {
 impl Record {
     /// Reads the record. That of another cluster counts as empty.
     pub fn load(dir: &ClusterDir, cluster: &Cluster) -> Result<Record> {
-        let empty = Record { format: FORMAT, cluster: cluster.disk_mark().to_owned(), ..Record::default() };
+        let empty = Record {
+            format: INSTALLATION_FORMAT,
+            cluster: cluster.disk_mark().to_owned(),
+            ..Record::default()
+        };
         let file = dir.applied_file();
         let text = match RealDisk.read(&file) {
             Err(error) if is_absent(&error) => return Ok(empty),
@@ -60,7 +62,7 @@ impl Record {
     fn parse(text: &[u8]) -> Result<Record> {
         let record: Record =
             serde_json::from_slice(text).context(ErrorKind::Invalid, "it is damaged; delete it")?;
-        if record.format > FORMAT {
+        if record.format > INSTALLATION_FORMAT {
             return Err(OpError::new(
                 ErrorKind::Refused,
                 "a later version of hongbao wrote it: use that version",

@@ -12,6 +12,8 @@ use super::{Cluster, Node};
 
 /// File name, without extension, of the certificate and key that the balancers show to phones.
 pub const SITE: &str = "site";
+/// Format of the files in which `cluster apply` records its work, in the cluster's directory and on the machines.
+pub const INSTALLATION_FORMAT: u32 = 1;
 /// Kubernetes allows 63 characters, and the treasury's namespace adds 9.
 const NAMESPACE_CHARS_MAX: usize = 54;
 

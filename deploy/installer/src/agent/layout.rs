@@ -9,6 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
+use admin::config::INSTALLATION_FORMAT;
 use admin::error::{Context, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use shell::cluster_dir::{NODE_USER, TREASURY_USER};
@@ -22,7 +23,6 @@ const PACKAGED_PROGRAM: &str = "/usr/bin/hongbao";
 const BALANCER_USER: &str = "hongbao-balancer";
 const UNITS: &str = "/usr/local/lib/systemd/system";
 const MARKS: &str = "/var/lib/hongbao-apply";
-const MARK_FORMAT: u32 = 1;
 
 pub struct Layout {
     pub user: &'static str,
@@ -89,14 +89,15 @@ impl Layout {
             Err(error) if is_absent(&error) => None,
             read => {
                 let mark = read.ok().and_then(|text| serde_json::from_slice::<Mark>(&text).ok());
-                Some(mark.filter(|mark| mark.format == MARK_FORMAT).unwrap_or_default())
+                Some(mark.filter(|mark| mark.format == INSTALLATION_FORMAT).unwrap_or_default())
             }
         }
     }
 
     pub fn write_mark(&self, digests: Option<Digests>, files: &[PathBuf]) -> Result<()> {
         let file = self.mark_file();
-        let mark = ticket::control::encode(&Mark { format: MARK_FORMAT, digests, files: files.to_vec() });
+        let mark =
+            ticket::control::encode(&Mark { format: INSTALLATION_FORMAT, digests, files: files.to_vec() });
         let written = RealDisk.create_dir_all(Path::new(MARKS)).and_then(|()| RealDisk.publish(&file, &mark));
         written.context(ErrorKind::Other, file.display())
     }

@@ -27,6 +27,7 @@ pub fn current() -> Program {
         ("history", access::ticket_history::VERSION_WITH_PERIODS.into()),
         ("hold", payment::payout::purse::hold::FORMAT.into()),
         ("hold_sweep", payment::payout::log::SWEEPS_FORMAT.into()),
+        ("installation", admin::config::INSTALLATION_FORMAT),
         ("instant_list", ticket::limits::INSTANT_LIST_FORMAT.into()),
         ("journal", ticket::journal::FORMAT.into()),
         ("key_file", ticket::keys::KEY_FILE_FORMAT.into()),
