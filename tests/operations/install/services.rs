@@ -1,4 +1,4 @@
-//! What a company has before it installs hongbao: a wallet, a login service, a bucket, and certificates.
+//! The services that a company has beside hongbao: a wallet, a login service, a bucket, and certificates.
 //!
 //! One nginx serves all three over TLS, under any name.
 

@@ -18,7 +18,7 @@ pub struct Session {
     process: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
-    /// What the command writes to standard error. `ssh` asks its questions on the terminal.
+    /// The standard error of the command. `ssh` asks its questions on the terminal.
     errors: File,
 }
 
