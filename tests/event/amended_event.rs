@@ -309,7 +309,13 @@ impl AmendedEvent {
         let file = self.file("table.csv");
         self.types(&format!("export {export} --build BUILD --out {file}")).expect(0);
         let mut reader = csv::Reader::from_path(file).expect("a table");
-        reader.deserialize().map(|row| row.expect("a row")).collect()
+        let mut rows: Vec<BTreeMap<String, String>> =
+            reader.deserialize().map(|row| row.expect("a row")).collect();
+        // An apostrophe marks text that looks like a number, as a random id may.
+        for cell in rows.iter_mut().flat_map(BTreeMap::values_mut).filter(|cell| cell.starts_with('\'')) {
+            cell.remove(0);
+        }
+        rows
     }
 
     fn check_winners(&self) {
