@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -28,6 +28,8 @@ use tokio::time::timeout;
 use world::NodeId;
 use world::disk::RealDisk;
 use world::net::{HttpClient, Net, TcpNet, Tls, TlsNet};
+
+use super::strangers::figure;
 
 /// Time after which everybody has read changed files.
 const READ_AGAIN: Duration = Duration::from_millis(1_500);
@@ -108,6 +110,20 @@ fn ports_for_members_let_in_holders_of_a_good_certificate_and_nobody_else() {
     begun.set_read_timeout(Some(Duration::from_secs(8))).expect("a timeout");
     begun.write_all(&[22]).expect("sent");
     assert_eq!(begun.read(&mut [0]).expect("a handshake has 5 s"), 0);
+}
+
+#[test]
+fn a_balancer_that_connects_and_hangs_up_counts_as_no_failed_handshake() {
+    let cluster = DevCluster::up();
+    let refused = || figure(&cluster, ("a1", "admin"), &["refusals_total", "edge", "handshake"]);
+    for sent in ["", "", "GET / HTTP/1.1\r\n\r\n"] {
+        let mut caller = TcpStream::connect(cluster.field("a1", "edge")).expect("the node listens");
+        caller.write_all(sent.as_bytes()).expect("sent");
+        // The node may have hung up first.
+        let _ = caller.shutdown(Shutdown::Write);
+        let _ = caller.read_to_end(&mut Vec::new());
+    }
+    assert_eq!(eventually("the plain request is refused", || Some(refused()).filter(|count| *count > 0)), 1);
 }
 
 #[test]

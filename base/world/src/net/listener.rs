@@ -4,6 +4,7 @@
 //! requires an identity, the connection has one before anything else is read from it.
 
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -310,6 +311,8 @@ impl Handshake {
         listener.handshakes.lock().remove(id);
         let error = match greeted? {
             Ok(Ok(connection)) => return Some((connection, permit)),
+            // A caller who hangs up was not refused. Balancers check a port in this way.
+            Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => return None,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("the TLS handshake took longer than {} s", HANDSHAKE_WITHIN.as_secs()),
         };
