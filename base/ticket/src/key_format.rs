@@ -36,7 +36,8 @@ pub struct KeyTextError(Cow<'static, str>);
 impl KeyTextError {
     pub(crate) const FORMAT: KeyTextError = KeyTextError(Cow::Borrowed(
         "it is not a key file of this program: expected one line that starts with \"hongbao-key-1\". If it is \
-         wrapped, set HONGBAO_UNWRAP or the node's unwrap_command to the command that unwraps it",
+         wrapped, set HONGBAO_UNWRAP or the node's unwrap_command to the command that unwraps it, or \
+         HONGBAO_IDENTITY to the identity that has wrapped it",
     ));
     pub(crate) const DAMAGED: KeyTextError = KeyTextError(Cow::Borrowed(
         "the key in it is damaged: copy the file again from the machine that generated it",
