@@ -69,7 +69,8 @@ impl<'a> Procedure<'a> {
                     Ok(FollowRun::Ended(followed)) => return Ok(followed.map(|followed| *followed)),
                     Ok(FollowRun::Outgrown) => {}
                     // Another follower may ask for its grant at the same moment.
-                    Err(error) if error.is_transient() || error.reason() == Some(&Reason::Contended) => {
+                    Err(error) if error.reason() == Some(&Reason::Contended) => sleep(LOOK_EVERY).await,
+                    Err(error) if error.is_transient() => {
                         self.frontend.tell(Notice::Waiting(&format!("waiting for the cluster: {error}")));
                         sleep(LOOK_EVERY).await;
                     }

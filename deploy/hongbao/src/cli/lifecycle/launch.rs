@@ -306,6 +306,13 @@ impl LaunchArgs {
             steps.push("check the cluster, and show the plan".to_owned());
             steps.extend(approval_step(connected));
             steps.push("book the sponsors' money, and activate the event".to_owned());
+            if let Timing::Rehearsal { start_in, slot, .. } = self.times.timing() {
+                steps.push(format!(
+                    "ignore the plan's times: the first slot starts {} s later, and each lasts {} s",
+                    start_in.as_secs(),
+                    slot.as_secs()
+                ));
+            }
         }
         if self.follow {
             steps.push("keep running, and pay the winners".to_owned());
