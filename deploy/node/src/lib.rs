@@ -62,17 +62,7 @@ pub struct ServeOptions {
 /// Runs one node until it is told to stop. Only an `insecure` node starts without certificates or an admin
 /// token, or accepts connections without TLS.
 pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> {
-    run_with(cluster_file, id, insecure, None).await
-}
-
-/// Works like [`run`], and serves `site` if `cluster.toml` gives this node an office.
-pub async fn run_with(
-    cluster_file: &Path,
-    id: NodeId,
-    insecure: bool,
-    site: Option<office::Site>,
-) -> Result<()> {
-    serve(Cluster::load(cluster_file)?, id, ServeOptions { insecure, site, ..ServeOptions::default() }).await
+    serve(Cluster::load(cluster_file)?, id, ServeOptions { insecure, ..ServeOptions::default() }).await
 }
 
 /// Works like [`run`], for a cluster that is loaded.
