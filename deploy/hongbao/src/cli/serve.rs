@@ -1,6 +1,7 @@
 //! `hongbao serve`: runs one node, from a cluster's directory or from a bundle.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use admin::config::Cluster;
 use admin::error::{Context, ErrorKind, Result};
@@ -13,6 +14,9 @@ use world::wrap::Wraps;
 
 /// Distance from a node's admin port to the default port of its probes: 7003 and 7008.
 const PROBES_ABOVE_ADMIN: u16 = 5;
+/// Time for which a stopped node keeps its pod, so that the balancers can notice. Its address refuses their calls
+/// meanwhile, and they go elsewhere at once. Calls to the address of a pod that is gone wait for a timeout.
+const POD_LINGERS: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Args)]
 pub(super) struct Serve {
@@ -58,10 +62,15 @@ impl Serve {
         let admin_port =
             cluster.node(id)?.admin.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         let probe_port = self.probe_port.or_else(|| admin_port?.checked_add(PROBES_ABOVE_ADMIN));
+        let is_in_pod = cluster.kubernetes().is_some();
         tokio::select! {
-            ended = serve(cluster, id, &identity, ServeOptions { probe_port, ..options }) => ended,
+            ended = serve(cluster, id, &identity, ServeOptions { probe_port, ..options }) => ended?,
             never = unpacked.follow() => match never {},
         }
+        if is_in_pod {
+            tokio::time::sleep(POD_LINGERS).await;
+        }
+        Ok(())
     }
 }
 
