@@ -1,5 +1,5 @@
-//! Installs on the cluster that `KUBECONFIG` names, and then changes a setting, drains a machine and loses a volume
-//! under load. tests/README.md says what that cluster needs.
+//! Installs on the cluster that `KUBECONFIG` names, and then changes and destroys its parts under load.
+//! tests/README.md says what that cluster needs.
 
 use std::process::Command;
 
@@ -11,6 +11,7 @@ use super::operator::Operator;
 use super::services::{ISSUER, SITE, Services};
 
 const OWN_PODS: &str = "--pod-selector=app.kubernetes.io/name=hongbao";
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// The test's namespace. At its end, both namespaces are deleted, and a drained machine takes pods again.
 struct Namespace {
@@ -37,6 +38,22 @@ impl Namespace {
         self.kubectl(&format!("drain {machine} {OWN_PODS} --delete-emptydir-data --timeout=120s")).expect(0);
     }
 
+    /// Ends the pods of zone c, and lets none start there.
+    fn lose_zone_c(&mut self) {
+        let zone = self.get("pod/c1-0")["spec"]["nodeSelector"][ZONE_LABEL].clone();
+        for machine in self.machines().iter().filter(|it| it["metadata"]["labels"][ZONE_LABEL] == zone) {
+            let name = machine["metadata"]["name"].as_str().expect("a text");
+            self.drained.push(name.to_owned());
+            self.kubectl(&format!("cordon {name}")).expect(0);
+        }
+        self.kubectl("delete pod/c1-0 --grace-period=1").expect(0);
+        self.kubectl("delete pods --selector=hongbao/part=balancer-c1 --grace-period=1").expect(0);
+    }
+
+    fn delete(&self, options: &str) -> Ran {
+        self.kubectl(&format!("delete namespace {0} {0}-treasury {options}", self.name))
+    }
+
     fn uncordon(&mut self) {
         for machine in std::mem::take(&mut self.drained) {
             self.kubectl(&format!("uncordon {machine}"));
@@ -55,17 +72,12 @@ impl Drop for Namespace {
             }
         }
         self.uncordon();
-        self.kubectl(&format!(
-            "delete namespace {0} {0}-treasury --ignore-not-found --wait=false",
-            self.name
-        ));
+        self.delete("--ignore-not-found --wait=false");
     }
 }
 
 fn zones(machines: &[Value]) -> String {
-    let label = |machine: &Value| {
-        machine["metadata"]["labels"]["topology.kubernetes.io/zone"].as_str().map(str::to_owned)
-    };
+    let label = |machine: &Value| machine["metadata"]["labels"][ZONE_LABEL].as_str().map(str::to_owned);
     let zones: std::collections::BTreeSet<String> = machines.iter().filter_map(label).collect();
     assert!(zones.len() >= 3, "this test needs machines in three zones, and found {zones:?}");
     zones.into_iter().take(3).collect::<Vec<_>>().join(",")
@@ -84,8 +96,12 @@ fn own_address(other: &str) -> String {
     route[0]["prefsrc"].as_str().expect("a text").to_owned()
 }
 
+fn image() -> String {
+    std::env::var("HONGBAO_TEST_IMAGE").expect("`make test-kubernetes IMAGE=…` names the image")
+}
+
 fn describe(operator: &Operator, services: &Services, front: &str, namespace: &Namespace) -> String {
-    let image = std::env::var("HONGBAO_TEST_IMAGE").expect("`make test-kubernetes IMAGE=…` names the image");
+    let image = image();
     services.issue_site(operator.home());
     let authority = services.authority();
     let authority = path(&authority);
@@ -100,28 +116,36 @@ fn describe(operator: &Operator, services: &Services, front: &str, namespace: &N
     operator.types(&line).expect(0).out
 }
 
+/// Names the same image by its digest, which for `apply` is another program.
+fn change_image(operator: &Operator, namespace: &Namespace) {
+    let pod = namespace.get("pod/a1-0");
+    let digest = pod["status"]["containerStatuses"][0]["imageID"].as_str().expect("a text");
+    operator.edit(&image(), digest);
+    assert_eq!(operator.apply(""), ["restart", "restart", "restart", "run", "run", "run", "run"]);
+    assert_eq!(namespace.get("pod/c1-0")["spec"]["containers"][0]["image"], digest);
+}
+
 /// Checks that the disruption budget keeps a second voter while the first is away.
 fn check_budget(namespace: &Namespace) {
-    let machine = namespace.get("pod/c1-0")["spec"]["nodeName"].as_str().expect("a text").to_owned();
+    let machine = namespace.get("pod/a1-0")["spec"]["nodeName"].as_str().expect("a text").to_owned();
     let line = format!(
-        "drain {machine} --pod-selector=hongbao/part=c1 --delete-emptydir-data --dry-run=server --timeout=2s"
+        "drain {machine} --pod-selector=hongbao/part=a1 --delete-emptydir-data --dry-run=server --timeout=2s"
     );
-    if namespace.get("statefulset/b1")["status"]["readyReplicas"] != 1 {
-        namespace.kubectl(&line).says(1, &["disruption budget"]);
-    }
+    namespace.kubectl(&line).says(1, &["disruption budget"]);
 }
 
 #[test]
 #[ignore = "kubernetes: needs a cluster with three zones, and an image"]
-fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_lost_volume() {
+fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_loss() {
     let mut namespace =
         Namespace { name: format!("hongbao-test-{}", std::process::id()), drained: Vec::new() };
     let machines = namespace.machines();
     let here = own_address(address_of(&machines[0]));
     let port = free_base_port();
     let mut services = Services::start(&here, port);
-    let operator = Operator::new();
-    let printed = describe(&operator, &services, &format!("https://{here}:{port}"), &namespace);
+    let mut operator = Operator::new();
+    let front = format!("https://{here}:{port}");
+    let printed = describe(&operator, &services, &front, &namespace);
     services.share_secret(&printed);
     operator.apply("");
     assert!(operator.apply("").is_empty());
@@ -143,14 +167,22 @@ fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_lost_vo
         operator.change_setting(20_000);
         assert_eq!(operator.apply(""), ["restart", "restart", "restart", "run"]);
     });
+    crowd.during("another image", || change_image(&operator, &namespace));
     crowd.during("a renewed certificate", || {
         operator.types("hongbao tls issue a1").expect(0);
         assert_eq!(operator.apply(""), ["refresh"]);
     });
     crowd.during("a drained machine", || {
         namespace.drain_machine_of("pod/b1-0");
-        check_budget(&namespace);
         crowd.win();
+        namespace.uncordon();
+        operator.await_all_zones();
+    });
+    crowd.during("a lost zone", || {
+        namespace.lose_zone_c();
+        crowd.win();
+        check_budget(&namespace);
+        operator.types("hongbao cluster apply --yes").says(7, &["zone c is lost"]);
         namespace.uncordon();
         operator.await_all_zones();
     });
@@ -164,5 +196,14 @@ fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_lost_vo
     });
     crowd.check_paid(&services.wallet);
     operator.agree("event finish --build build --out closing --grace 0");
+
+    namespace.delete("--timeout=300s").expect(0);
+    operator.types("hongbao cluster apply --yes").says(7, &["this cluster has run", "restore a backup"]);
+    let authority = services.authority();
+    operator.restore(&format!(
+        "--endpoint {front} --ca-file {} --recovery-key gala/recovery.key",
+        path(&authority)
+    ));
+    operator.types("hongbao event list").says(0, &["demo"]);
     crowd.check_paid(&services.wallet);
 }

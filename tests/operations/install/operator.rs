@@ -214,6 +214,17 @@ impl Operator {
         self.launch(&format!("HONGBAO_TOKEN_FILE=ada.token hongbao event launch {files} --follow --start-in 5 --slot 600 --yes"), "");
     }
 
+    /// Restores the cluster from its bucket into the directory `restored`, and applies that.
+    pub fn restore(&mut self, options: &str) {
+        self.dir = "restored";
+        self.types(&format!(
+            "hongbao backup restore --from s3://backups/gala {options} --dir restored --yes"
+        ))
+        .says(0, &["cluster apply"]);
+        let steps = self.apply("");
+        assert!(steps.contains(&"restore".to_owned()), "{steps:?}");
+    }
+
     pub fn await_all_zones(&self) {
         eventually("all nodes serve", || (self.types("hongbao status").code == 0).then_some(()));
     }

@@ -109,14 +109,7 @@ fn lose_everything(operator: &mut Operator, machines: &mut Machines) {
     machines.boot(&ALL);
     operator.types("hongbao cluster apply --yes").says(7, &["this cluster has run", "restore a backup"]);
     operator.types("rm -r gala identity").expect(0);
-    operator.dir = "restored";
-    let store = "--from s3://backups/gala --endpoint https://s3.example.org --recovery-key safe.key";
-    operator
-        .types(&format!("hongbao backup restore {store} --dir restored --yes"))
-        .says(0, &["cluster apply"]);
-    let steps = operator.apply("");
-    assert!(steps.contains(&"restore".to_owned()), "{steps:?}");
-    operator.agree("payout resume --build restored/builds/demo");
+    operator.restore("--endpoint https://s3.example.org --recovery-key safe.key");
 }
 
 #[test]
@@ -166,9 +159,12 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
     crowd.check_paid(&services.wallet);
 
     lose_everything(&mut operator, &mut machines);
+    let build = "--build restored/builds/demo";
+    operator.agree(&format!("payout resume {build}"));
     // The nodes have died in the middle of a slot.
-    operator
-        .agree("event finish --build restored/builds/demo --out closing --grace 0 --accept incomplete --reason restored");
+    operator.agree(&format!(
+        "event finish {build} --out closing --grace 0 --accept incomplete --reason restored"
+    ));
     crowd.check_paid(&services.wallet);
 }
 
