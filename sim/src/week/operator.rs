@@ -19,6 +19,7 @@ mod rush;
 mod stored_restores;
 mod straggler;
 mod treasuries;
+mod updates;
 mod upsets;
 mod users;
 
@@ -364,6 +365,8 @@ impl Operator {
             Step::LoseBuild => self.lose_build(number).boxed_local(),
             Step::AddNode => self.add_node().boxed_local(),
             Step::RemoveNode => self.remove_node().boxed_local(),
+            Step::Update => self.update().boxed_local(),
+            Step::ReplaceMachine => self.replace_machine().boxed_local(),
             Step::FailOver => self.fail_over().boxed_local(),
             Step::ZoneBack => self.bring_zone_back().boxed_local(),
             Step::Finish => self.finish().boxed_local(),

@@ -17,6 +17,9 @@ const EPISODES_PER_WEEK: RangeInclusive<u32> = 5..=9;
 const STORED_PERCENT: u32 = 40;
 /// In a week with a store, one episode in this many is about the store.
 const STORED_EPISODE_ONE_IN: u32 = 2;
+/// One episode in this many is followed by work on the machines.
+const MAINTENANCE_ONE_IN: u32 = 12;
+const MAINTENANCE: [Step; 2] = [Step::Update, Step::ReplaceMachine];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Step {
@@ -152,6 +155,10 @@ pub enum Step {
     AddNode,
     /// `node remove`.
     RemoveNode,
+    /// The zones are drained and restarted in turn, as by `cluster apply`.
+    Update,
+    /// A voter gets an empty machine, and then its votes and files, as by `cluster apply`.
+    ReplaceMachine,
     /// A zone is killed; `zone failover`.
     FailOver,
     /// That zone starts again; `zone restore`.
@@ -330,6 +337,7 @@ pub fn draw(seed: u64) -> Vec<Step> {
     };
     let store_chance = &mut stream(seed, Purpose::Week, 2);
     let has_store = store_chance.random_ratio(STORED_PERCENT, 100);
+    let maintenance_chance = &mut stream(seed, Purpose::Week, 4);
     let stored_episodes = if is_advised { ADVISED_STORED_EPISODES } else { STORED_EPISODES };
     let mut steps = Vec::from_iter(is_advised.then_some(Step::Advised));
     steps.extend(has_store.then_some(Step::Stored));
@@ -340,6 +348,9 @@ pub fn draw(seed: u64) -> Vec<Step> {
         let drawn =
             if is_about_store { choose(stored_episodes, store_chance) } else { choose(choices, chance) };
         steps.extend_from_slice(drawn);
+        if maintenance_chance.random_ratio(1, MAINTENANCE_ONE_IN) {
+            steps.extend(MAINTENANCE.choose(maintenance_chance));
+        }
     }
     steps
 }

@@ -61,6 +61,11 @@ fn an_event_outlives_its_directory_a_node_and_a_zone() {
 }
 
 #[test]
+fn an_event_outlives_an_update_and_two_replaced_machines() {
+    play("win-half,release,update,amend,replace-machine,win,replace-machine,win,release");
+}
+
+#[test]
 fn a_repeated_launch_finds_the_plan_in_force() {
     play("relaunch,amend,relaunch,lose-build,relaunch,win");
 }

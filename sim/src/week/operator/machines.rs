@@ -144,7 +144,7 @@ impl Operator {
         self.cluster.nodes.iter().map(|node| node.id).collect()
     }
 
-    fn nodes_in(&self, zone: ZoneId) -> Vec<NodeId> {
+    pub(super) fn nodes_in(&self, zone: ZoneId) -> Vec<NodeId> {
         self.nodes().into_iter().filter(|node| node.zone() == zone).collect()
     }
 
