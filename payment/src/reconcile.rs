@@ -7,7 +7,8 @@
 //! rejections (`accepted`).
 //!
 //! Invariant: a report is `complete` only if the queue was drained before and after it, or if it covers an
-//! earlier, refunded build. Each batch must then satisfy `plan = credited + pending + refunded + unissued`.
+//! earlier, refunded build, and if no credit came between reading a row and reading the accounts. Each batch must
+//! then satisfy `plan = credited + pending + refunded + unissued`.
 //! The plan comes from the ticket files, plus what amendments withdrew. Credited and pending come from the
 //! rows, and refunded from its account. Unissued is the remainder, and must equal the escrow account. Every
 //! difference is a finding and counts as a mismatch.

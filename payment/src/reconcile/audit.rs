@@ -301,9 +301,19 @@ impl<'a> Auditor<'a> {
         }
     }
 
+    /// Returns true if the accounts differ from the rows, and have changed since they were read `before` those. A
+    /// follower has then credited a row that the scan had passed, so the difference proves nothing.
+    pub fn was_overtaken(&self, before: &Ledger) -> bool {
+        let differs = |account: &Account| self.booked.balance(*account) != self.found.balance(*account);
+        self.found != *before && self.all_accounts().iter().any(differs)
+    }
+
+    fn all_accounts(&self) -> BTreeSet<Account> {
+        self.booked.iter().chain(self.found.iter()).map(|(account, _)| account).collect()
+    }
+
     fn check_accounts(&mut self) {
-        let accounts = self.booked.iter().chain(self.found.iter()).map(|(account, _)| account);
-        for account in accounts.collect::<BTreeSet<Account>>() {
+        for account in self.all_accounts() {
             let rule = match account.kind {
                 AccountKind::Escrow => "account escrow",
                 AccountKind::Pending => "account held",

@@ -84,6 +84,7 @@ async fn compare(
     // An event without a record was refunded before the next one began, whose openings the queue now holds.
     let is_over = event_of(kv, build).await?.is_none() && refund::unpaid(kv, &plan.manifest).await? == 0;
 
+    let (accounts_before, _) = refund::accounts(kv, build.tag()).await?;
     let mut fingerprint = Fingerprint::read(sources, build, &before.partitions).await?;
     let mut settled = Settled::new(kv, build.tag(), before.partitions.len()).await?;
     settled.add_deleted(deletions);
@@ -113,7 +114,9 @@ async fn compare(
     limits(sources, &mut auditor, holders.finish()?).await?;
     journals.finish(&mut auditor, running);
     settled.finish(&mut auditor, &before.partitions, &after.partitions);
-    Ok(auditor.finish(is_over || after.is_still_since(&before), outstanding(&after.total())))
+    let is_queue_still = is_over || after.is_still_since(&before);
+    let is_complete = is_queue_still && !auditor.was_overtaken(&accounts_before);
+    Ok(auditor.finish(is_complete, outstanding(&after.total())))
 }
 
 fn outstanding(stats: &Stats) -> Outstanding {

@@ -5,6 +5,9 @@ mod explained;
 mod journals;
 mod one_pass;
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use futures_util::FutureExt;
 use kvsvr::api::{ControlOp, Kv};
 use kvsvr::testing::{Fault, Injector, LocalKv};
@@ -20,7 +23,7 @@ use world::UnixMs;
 use super::credit::{CreditError, Credited, credit};
 use super::plan::Difference;
 use super::report::{Finding, Verdict};
-use super::{Observer, Sources, Stage};
+use super::{Observer, Sources, Stage, reconcile};
 use crate::books::Command;
 use crate::bulk;
 use crate::keyspace;
@@ -62,6 +65,28 @@ async fn a_sound_event_adds_up_before_and_after_crediting() {
     assert_eq!((after.pending, after.pending_fen), (0, 0));
     scene.audit(&openings);
     assert_eq!(scene.credit_all().await, Credited::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_credit_at_any_moment_of_a_reconcile_causes_no_mismatch() {
+    const CALL: Duration = Duration::from_millis(10);
+    let (scene, _) = Scene::settled(&MIXED).await;
+    let counted = Injector::default();
+    reconcile(&scene.sources(counted.clone()), [].into()).await.expect("a report");
+    let mut completes = BTreeSet::new();
+    for calls in 0..=u32::try_from(counted.calls()).expect("few calls") {
+        let (scene, _) = Scene::settled(&MIXED).await;
+        let sources = scene.sources(Injector::slow(CALL));
+        let follower = async {
+            tokio::time::sleep(CALL * calls + CALL / 2).await;
+            scene.credit_all().await
+        };
+        let (report, _) = tokio::join!(reconcile(&sources, [].into()), follower);
+        let report = report.expect("a report");
+        assert_eq!(report.findings, [], "after {calls} calls");
+        completes.insert(report.complete);
+    }
+    assert_eq!(completes, [false, true].into());
 }
 
 /// Has the books take a row, as a settler with no scruples would.

@@ -26,7 +26,9 @@ pub enum Objection {
 /// Something that a report could not check.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Gap {
-    #[error("not complete: opens are still in the queue; repeat the command when it is empty")]
+    #[error(
+        "not complete: opens are still in the queue, or are being credited; repeat the command after that"
+    )]
     Queued,
     #[error(
         "not complete: {} opens are dead letters; see why with `hongbao queue peek --dead`, fix the cause, then \

@@ -351,7 +351,7 @@ pub(crate) fn show(
 /// Says what a report could not check. Unlike an objection it gives no advice, since the gap may be accepted.
 fn describe_gap(gap: &Gap) -> String {
     match gap {
-        Gap::Queued => "opens are still in the queue".to_owned(),
+        Gap::Queued => "opens are still in the queue, or are being credited".to_owned(),
         Gap::DeadLetters(count) => format!("{} opens are dead letters", grouped(*count)),
         Gap::MissingJournals(processes) => {
             format!("parts of the journals of {} are missing", processes.join(", "))
