@@ -189,7 +189,10 @@ impl Company {
         if needs_approval {
             self.types_as("bob", &format!("approve {} --yes", approval_id(ran))).expect(0);
         }
-        needs_approval || ran.code == LATER
+        // The treasury may take its own grant at the same moment.
+        let has_lost_race =
+            ran.code == CONFLICT && ran.err.contains("another command changed the payouts meanwhile");
+        needs_approval || has_lost_race || ran.code == LATER
     }
 
     /// Generates a person's token, and returns the command line that gives it a role.

@@ -195,9 +195,11 @@ impl Operator {
         }
     }
 
-    /// Runs a command as the treasurer ada, with bo's approvals.
+    /// Runs a command as the treasurer ada, with bo's approvals. She repeats it after exit code 4, which says that the
+    /// treasury has changed the same record meanwhile.
     pub fn agree(&self, line: &str) {
-        let line = format!("HONGBAO_TOKEN_FILE=ada.token hongbao {line} --yes");
+        let command = format!("HONGBAO_TOKEN_FILE=ada.token hongbao {line} --yes");
+        let line = format!("{command} || {{ [ $? = 4 ] && {command}; }}");
         self.start(&line, "").wait(None, || self.approve_waiting());
     }
 
