@@ -134,6 +134,15 @@ fn check_budget(namespace: &Namespace) {
     namespace.kubectl(&line).says(1, &["disruption budget"]);
 }
 
+fn lose_a_zone(operator: &Operator, namespace: &mut Namespace, crowd: &Crowd<'_>) {
+    namespace.lose_zone_c();
+    crowd.win();
+    check_budget(namespace);
+    operator.types("hongbao cluster apply --yes").says(7, &["zone c is lost"]);
+    namespace.uncordon();
+    operator.await_all_zones();
+}
+
 #[test]
 #[ignore = "kubernetes: needs a cluster with three zones, and an image"]
 fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_loss() {
@@ -178,14 +187,7 @@ fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_loss() 
         namespace.uncordon();
         operator.await_all_zones();
     });
-    crowd.during("a lost zone", || {
-        namespace.lose_zone_c();
-        crowd.win();
-        check_budget(&namespace);
-        operator.types("hongbao cluster apply --yes").says(7, &["zone c is lost"]);
-        namespace.uncordon();
-        operator.await_all_zones();
-    });
+    crowd.during("a lost zone", || lose_a_zone(&operator, &mut namespace, &crowd));
     crowd.during("a lost volume", || {
         namespace.kubectl("delete persistentvolumeclaim/data-c1-0 pod/c1-0").expect(0);
         eventually("c1 waits with an empty disk", || {
