@@ -195,11 +195,9 @@ impl Operator {
         }
     }
 
-    /// Runs a command as the treasurer ada, with bo's approvals. She repeats it after exit code 4, which says that the
-    /// treasury has changed the same record meanwhile.
+    /// Runs a command as the treasurer ada, with bo's approvals.
     pub fn agree(&self, line: &str) {
-        let command = format!("HONGBAO_TOKEN_FILE=ada.token hongbao {line} --yes");
-        let line = format!("{command} || {{ [ $? = 4 ] && {command}; }}");
+        let line = format!("HONGBAO_TOKEN_FILE=ada.token hongbao {line} --yes");
         self.start(&line, "").wait(None, || self.approve_waiting());
     }
 
