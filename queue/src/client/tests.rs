@@ -63,6 +63,52 @@ async fn enqueue_after(client: &QueueClient, pause: Duration, count: usize) -> D
     began.elapsed()
 }
 
+/// Three members. The one that is asked first answers after `delay`; the others lead from `elected` on.
+struct Failing {
+    delay: Duration,
+    elected: Instant,
+}
+
+#[async_trait]
+impl LocalPartitions for Failing {
+    fn serves(&self, _: NodeId) -> bool {
+        true
+    }
+
+    async fn enqueue(&self, request: pb::EnqueueRequest) -> Result<pb::EnqueueReply, PartitionError> {
+        let is_probe = request.messages.is_empty();
+        if Instant::now() < self.elected {
+            if is_probe {
+                return Err(PartitionError::NotLeader { hint: "a1".parse().ok() });
+            }
+            sleep(self.delay).await;
+        }
+        let accepted = pb::enqueue_result::Outcome::Accepted(pb::Accepted {});
+        Ok(pb::EnqueueReply { results: vec![accepted.into(); request.messages.len()] })
+    }
+}
+
+async fn enqueue_at(members: Failing) -> Duration {
+    let net: Arc<dyn Net> = Arc::new(TcpNet);
+    let nodes = ["a1", "b1", "c1"].map(|name| (name.parse().expect("a node"), "127.0.0.1:0".to_owned()));
+    let client = QueueClient::new(&net, 1, &nodes).expect("addresses");
+    client.set_local(members);
+    enqueue_after(&client, Duration::ZERO, 1).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_leader_holds_an_enqueue_only_until_its_successor_is_elected() {
+    let election = 600 * MS;
+    let took = enqueue_at(Failing { delay: CALL_DEADLINE, elected: Instant::now() + election }).await;
+    assert!((election..=election + 60 * MS).contains(&took), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_leader_without_a_successor_keeps_its_time() {
+    let delay = 1_500 * MS;
+    assert_eq!(enqueue_at(Failing { delay, elected: Instant::now() + CALL_DEADLINE }).await, delay);
+}
+
 #[tokio::test(start_paused = true)]
 async fn steady_arrivals_share_one_call_in_each_tick_even_if_answers_take_longer() {
     for delay in [3 * MS, 2 * TICK] {

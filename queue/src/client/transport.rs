@@ -1,5 +1,8 @@
 //! Carries an enqueue to one member: directly within this process, and otherwise on one stream for each node.
 //!
+//! A member whose zone has lost its power resets no connection. So while an answer is overdue, the other members are
+//! asked whether one of them leads by now. A leader that is merely slow keeps its whole time.
+//!
 //! Invariant: an attempt falls back to the unary call only if the member has rejected the stream itself, and so
 //! has read nothing from it. Nodes up to version 0.2.0 do that.
 
@@ -9,9 +12,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
+use futures_util::future::select_all;
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use world::NodeId;
@@ -26,6 +30,11 @@ use crate::wire::{PartitionError, member_error};
 
 /// Time after which a member that rejected the stream is offered it again. It may have been upgraded.
 const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(10);
+
+/// Time after which an answer is overdue. No election ends sooner.
+const OVERDUE_AFTER: Duration = Duration::from_millis(250);
+/// Pause between two probes of one member.
+const PROBE_EVERY: Duration = Duration::from_millis(50);
 
 /// The partitions in a producer's own process.
 #[async_trait]
@@ -53,8 +62,45 @@ impl Transport {
         Transport { directory, local: OnceLock::new(), streams: Mutex::default() }
     }
 
-    /// Makes one attempt at one member.
+    /// Makes one attempt at one member. It ends early, with an unknown outcome, if another member leads.
     pub(super) async fn enqueue(
+        &self,
+        node: NodeId,
+        request: &EnqueueRequest,
+        patience: Duration,
+    ) -> Result<EnqueueReply, MemberError> {
+        let superseded = async {
+            sleep(OVERDUE_AFTER).await;
+            Box::pin(self.await_successor(node, request, patience)).await
+        };
+        tokio::select! {
+            biased;
+            answer = self.send(node, request, patience) => answer,
+            leader = superseded => Err(GroupError::Unknown(format!("{node} is silent, and {leader} leads")).into()),
+        }
+    }
+
+    /// Waits until a member other than `silent` leads. Only a leader with a quorum accepts an empty batch.
+    async fn await_successor(&self, silent: NodeId, request: &EnqueueRequest, patience: Duration) -> NodeId {
+        let EnqueueRequest { partition, partitions, .. } = *request;
+        let empty = &EnqueueRequest { partition, partitions, ..EnqueueRequest::default() };
+        let probe = |node: NodeId| async move {
+            while !matches!(timeout(patience, self.send(node, empty, patience)).await, Ok(Ok(_))) {
+                sleep(PROBE_EVERY).await;
+            }
+            node
+        };
+        let listing = self.directory.listing();
+        let others = listing.members(partition).iter().filter(|node| **node != silent);
+        let probes: Vec<_> = others.map(|node| Box::pin(probe(*node))).collect();
+        if probes.is_empty() {
+            return std::future::pending().await;
+        }
+        let (leader, ..) = select_all(probes).await;
+        leader
+    }
+
+    async fn send(
         &self,
         node: NodeId,
         request: &EnqueueRequest,

@@ -106,9 +106,8 @@ impl Partition {
     }
 
     fn has_room(&self, machine: &QueueMachine) -> bool {
-        let messages = machine.backlog().len();
-        let bytes = machine.backlog().bytes();
-        messages < self.config.high_water_messages && bytes < self.config.high_water_bytes
+        let tally = machine.tally();
+        tally.live < self.config.high_water_messages && tally.live_bytes < self.config.high_water_bytes
     }
 
     async fn propose_messages(&self, request: EnqueueRequest) -> Result<Vec<EnqueueResult>, PartitionError> {
