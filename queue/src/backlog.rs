@@ -1,7 +1,7 @@
 //! A partition's in-memory index of the order in which live messages are due.
 //!
 //! ```text
-//!   live     seq -> header                     all messages that are not dead or done
+//!   live     seq -> header                     the live messages of the window (`machine::window`)
 //!   by_key   (key, seq)                        the first of a key is its head
 //!   heads    (deliver at, seq) of every head   the only messages that may be delivered
 //!   later    (deliver at, seq)                 messages that came with a delay, for counting

@@ -27,6 +27,8 @@ pub const BATCH_LEN_MAX: usize = 1024;
 pub const PURGE_LEN_MAX: usize = 200;
 /// Maximum bytes of keys, ids and bodies in one request to one partition.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// Live messages that a partition indexes in memory, give or take one log entry. Later ones wait on disk.
+pub const WINDOW_MESSAGES: u64 = 65_536;
 /// Longest reason kept with a dead letter, bytes; longer ones are cut.
 pub const REASON_LEN_MAX: usize = 512;
 /// Longest delay, milliseconds: 15 minutes, as in SQS. A delayed message cannot be removed, and refunds wait
@@ -60,6 +62,8 @@ pub struct PartitionConfig {
     pub high_water_messages: u64,
     /// The same threshold for the bytes of those messages.
     pub high_water_bytes: u64,
+    /// The window of the partition's machine. It should be several times `in_flight_max`.
+    pub window_messages: u64,
     /// The longest a waiting consumer sleeps before it looks again.
     pub recheck_max: Duration,
     /// The application's own check, which the leader runs before it proposes a message. The error is the
@@ -75,6 +79,7 @@ impl Default for PartitionConfig {
             in_flight_per_caller_max: 5_000,
             high_water_messages: 5_000_000,
             high_water_bytes: 1 << 30,
+            window_messages: WINDOW_MESSAGES,
             recheck_max: Duration::from_secs(1),
             validate: |_| Ok(()),
         }

@@ -16,9 +16,12 @@
 //! From the command `BeginBatches` on, messages are stored in `batches` and their `acks` in ranges. No answer
 //! depends on that.
 //!
+//! Only a window of the oldest live messages is indexed in memory. The others wait on disk, in the `tail`. No answer
+//! depends on the window either, so members may differ in it.
+//!
 //! Invariants: `live + dead + acked = accepted`. Until a route is forgotten (`forget`), it accepts each dedup
 //! id once, and no more messages than their caps allow. A duplicate is not counted again.
-//! All durable data is in the key space (`table`), and the cache equals what `restore` would build from it.
+//! All durable data is in the key space (`table`), and the cache holds what `restore` would find in it.
 //! The content of a command never makes applying it fail.
 
 use bytes::Bytes;
@@ -32,9 +35,10 @@ use self::acks::RangeWriter;
 pub(crate) use self::batches::BatchCache;
 use self::batches::Batches;
 use self::page::Page;
+use self::tail::Tail;
 use crate::api::NewMessage;
 use crate::backlog::{Backlog, Header};
-use crate::limits::{PURGE_LEN_MAX, check_message, cut_reason};
+use crate::limits::{PURGE_LEN_MAX, WINDOW_MESSAGES, check_message, cut_reason};
 use crate::partitioner::partition_of;
 use crate::receipt::{LeadershipEpoch, LeaseId, Receipt};
 use crate::table;
@@ -53,6 +57,8 @@ pub mod import;
 mod packed_route;
 mod page;
 mod route;
+mod tail;
+mod window;
 
 /// The encoded command `BeginBatches`. It has no fields, so its level is told without decoding any command.
 pub(crate) const BEGIN_BATCHES: &[u8] = b"\x01\x3a\x00";
@@ -60,18 +66,27 @@ const BATCHES_LEVEL: u32 = 1;
 
 const _: () = assert!(BATCHES_LEVEL <= replica::codec::LEVEL);
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueMachine {
     tally: Tally,
     backlog: Backlog,
     batches: Batches,
+    tail: Tail,
+    /// Size of the backlog from which new messages join the tail.
+    window_messages: u64,
+}
+
+impl Default for QueueMachine {
+    fn default() -> QueueMachine {
+        QueueMachine::with_window(WINDOW_MESSAGES)
+    }
 }
 
 impl Machine for QueueMachine {
     type Command = Change;
 
     fn restore(&mut self, view: &dyn View) -> Result<(), EngineError> {
-        *self = QueueMachine::load(view)?;
+        *self = QueueMachine::load_window(view, self.window_messages)?;
         Ok(())
     }
 
@@ -99,8 +114,7 @@ impl Machine for QueueMachine {
             self.tally.as_of_ms = self.tally.as_of_ms.max(at.now.0);
         }
         assert!(self.tally.conserves(), "messages appeared or vanished: {:?}", self.tally);
-        assert!(self.tally.live == self.backlog.len(), "the backlog and its count differ");
-        assert!(self.tally.live_bytes == self.backlog.bytes(), "the backlog and its bytes differ");
+        assert!(self.matches_tally(), "the live messages and their counts differ");
         if self.tally != before {
             txn.put(table::tally_key(), table::store_tally(&self.tally));
         }
@@ -109,13 +123,25 @@ impl Machine for QueueMachine {
 
     fn end_entry(&mut self, txn: &mut Txn<'_>) -> Result<(), EngineError> {
         self.batches.end_entry(txn);
-        Ok(())
+        self.fill_window(txn)
     }
 }
 
 impl QueueMachine {
     pub fn new() -> QueueMachine {
         QueueMachine::default()
+    }
+
+    /// Creates a machine that indexes about this many live messages in memory.
+    pub fn with_window(window_messages: u64) -> QueueMachine {
+        assert!(window_messages > 0, "only an indexed message can be delivered");
+        QueueMachine {
+            tally: Tally::default(),
+            backlog: Backlog::default(),
+            batches: Batches::default(),
+            tail: Tail::default(),
+            window_messages,
+        }
     }
 
     /// Returns the number of partitions by which a partition's messages were routed; `None` before its first message.
@@ -143,13 +169,16 @@ impl QueueMachine {
         Ok(verdict(view, message)?.err())
     }
 
-    /// Reads a message that is in the backlog.
+    /// Reads a live message.
     pub(crate) fn live(
         &self,
         view: &dyn View,
         seq: u64,
         cache: &mut BatchCache,
     ) -> Result<Queued, EngineError> {
+        if self.tail.contains(seq) {
+            return batches::read_unindexed(view, seq, cache);
+        }
         self.batches.read(view, seq, cache)
     }
 
@@ -160,7 +189,7 @@ impl QueueMachine {
         seq: u64,
         cache: &mut BatchCache,
     ) -> Result<Option<Queued>, EngineError> {
-        if self.backlog.get(seq).is_some() {
+        if self.holds(seq) {
             return self.live(view, seq, cache).map(Some);
         }
         let key = table::dead_key(seq);
@@ -176,7 +205,7 @@ impl QueueMachine {
     ) -> Result<Vec<Queued>, EngineError> {
         let mut page = Page::new(most);
         let mut cache = BatchCache::default();
-        for seq in self.backlog.numbers_from(from) {
+        for seq in self.backlog.numbers_from(from).chain(self.tail.numbers_from(from)) {
             page.push(self.live(view, seq, &mut cache)?);
             if page.is_full() {
                 break;
@@ -198,34 +227,6 @@ impl QueueMachine {
             Ok(!page.is_full())
         })?;
         Ok(page.messages)
-    }
-
-    fn load(view: &dyn View) -> Result<QueueMachine, EngineError> {
-        let tally = table::read_tally(view)?;
-        let mut backlog = Backlog::default();
-        let mut insert = |message: &Queued| {
-            if backlog.get(message.seq).is_some() {
-                return Err(EngineError::Corrupt(format!("queued message {} is stored twice", message.seq)));
-            }
-            backlog.insert(message.seq, Header::from(message));
-            Ok(())
-        };
-        scan(view, &table::live_key(0), &table::dead_key(0), |key, value| {
-            insert(&table::read_message(key, Bytes::copy_from_slice(value))?)?;
-            Ok(true)
-        })?;
-        let batches = Batches::load(view, insert)?;
-        let agrees = tally.live == backlog.len() && tally.live_bytes == backlog.bytes();
-        if !agrees || !tally.conserves() {
-            let count = backlog.len();
-            let bytes = backlog.bytes();
-            let Tally { accepted, live, live_bytes, dead, acked, .. } = tally;
-            return Err(EngineError::Corrupt(format!(
-                "the partition holds {count} live messages with {bytes} bytes, but its counters say {live} \
-                 with {live_bytes} bytes ({accepted} accepted, {acked} acked, {dead} dead)"
-            )));
-        }
-        Ok(QueueMachine { tally, backlog, batches })
     }
 
     fn run(&mut self, txn: &mut Txn<'_>, at: At, change: Change) -> Result<Kind, EngineError> {
@@ -299,8 +300,7 @@ impl QueueMachine {
         let deliver_at_ms = at.now.0.saturating_add(delay_ms);
         let fresh = Queued { seq, key, dedup_id, body, enqueued_ms, deliver_at_ms, ..Queued::default() };
         if self.tally.stores_batches {
-            self.count_live(&fresh);
-            self.batches.push(txn, &fresh);
+            self.push_to_batch(txn, &fresh);
         } else {
             self.insert_live(txn, &fresh);
         }
@@ -335,6 +335,7 @@ impl QueueMachine {
         ranges: &mut RangeWriter,
     ) -> Result<bool, EngineError> {
         let lease = receipt.lease_id();
+        self.index_through(txn, receipt.seq)?;
         if !self.is_live(receipt) {
             // This very command may have acked it.
             ranges.flush(txn);
@@ -362,6 +363,7 @@ impl QueueMachine {
         cache: &mut BatchCache,
     ) -> Result<bool, EngineError> {
         let receipt = back.receipt.unwrap_or_default();
+        self.index_through(txn, receipt.seq)?;
         if !self.is_live(&receipt) || !receipt.lease_id().is_under(epoch_of(at)) {
             return Ok(false);
         }
@@ -417,7 +419,7 @@ impl QueueMachine {
 
     fn is_settled(&self, view: &dyn View, seq: u64) -> Result<bool, EngineError> {
         let is_dead = 0 < self.tally.dead && view.get(&table::dead_key(seq))?.is_some();
-        Ok(!is_dead && self.backlog.get(seq).is_none())
+        Ok(!is_dead && !self.holds(seq))
     }
 
     fn is_live(&self, receipt: &Receipt) -> bool {
@@ -427,16 +429,15 @@ impl QueueMachine {
     /// Makes a message live, in a record of its own.
     fn insert_live(&mut self, txn: &mut Txn<'_>, message: &Queued) {
         self.count_live(message);
+        self.backlog.insert(message.seq, Header::from(message));
         txn.put(table::live_key(message.seq), store(message));
     }
 
     fn count_live(&mut self, message: &Queued) {
         let seq = message.seq;
-        let header = Header::from(message);
         assert!(seq <= self.tally.accepted, "message {seq} has a number that was not given yet");
         self.tally.live += 1;
-        self.tally.live_bytes += header.bytes;
-        self.backlog.insert(seq, header);
+        self.tally.live_bytes += message.bytes();
     }
 
     fn remove_live(&mut self, txn: &mut Txn<'_>, seq: u64) {

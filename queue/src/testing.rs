@@ -40,7 +40,8 @@ impl LocalQueue {
 
     pub fn with_config(partitions: u32, clock: Arc<dyn Clock>, config: PartitionConfig) -> LocalQueue {
         assert!(partitions > 0, "a queue has at least one partition");
-        let group = |_| Local::on_clock(QueueMachine::new(), Arc::clone(&clock));
+        let group =
+            |_| Local::on_clock(QueueMachine::with_window(config.window_messages), Arc::clone(&clock));
         let groups: Vec<Arc<Local<QueueMachine>>> = (0..partitions).map(group).collect();
         for group in &groups {
             group.apply_from(group.node(), 1, &Bytes::from_static(BEGIN_BATCHES));

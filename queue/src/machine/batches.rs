@@ -8,6 +8,7 @@
 //! message has left it.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use prost::Message;
@@ -15,6 +16,7 @@ use replica::codec::store;
 use replica::engine::{EngineError, View, scan};
 use replica::machine::Txn;
 
+use super::tail::Tail;
 use crate::table;
 use crate::wire::pb::{Batch, Queued, Remainder};
 
@@ -25,7 +27,7 @@ pub(super) const RECORD_BYTES_MAX: usize = 64 << 10;
 /// The index of a partition's batches. A batch is named by the number of its first message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Batches {
-    /// For each message of each batch, whether the batch still holds it.
+    /// For each message of each batch before the tail, whether the batch still holds it.
     holds: BTreeMap<u64, Vec<bool>>,
     open: Option<OpenBatch>,
     /// The batches that messages have left in this entry, each with whether it has a stored remainder.
@@ -41,9 +43,28 @@ struct OpenBatch {
 }
 
 impl Batches {
-    /// Builds the index, and shows `visit` every message that a batch holds.
+    /// Returns the longest tail that the stored batches allow. `accepted` is the number of the last message.
+    pub(super) fn find_tail(view: &dyn View, accepted: u64) -> Result<Tail, EngineError> {
+        let last_shrunk = last_record(view, table::remainder_key, u64::MAX)?;
+        let from = last_shrunk.map_or(0, |(first, _)| first.saturating_add(1));
+        let mut tail = Tail::default();
+        scan(view, &table::batch_key(from), &table::batch_key(u64::MAX), |key, stored| {
+            let first = table::read_number(key)?;
+            if !tail.continues_with(first) {
+                tail = Tail::default();
+            }
+            for message in decode_all(first, &read_batch(Bytes::copy_from_slice(stored))?)? {
+                tail.push_back(&message);
+            }
+            Ok(true)
+        })?;
+        Ok(if tail.continues_with(accepted.saturating_add(1)) { tail } else { Tail::default() })
+    }
+
+    /// Builds the index of the batches before number `end`, and shows `visit` every message that they hold.
     pub(super) fn load(
         view: &dyn View,
+        end: u64,
         mut visit: impl FnMut(&Queued) -> Result<(), EngineError>,
     ) -> Result<Batches, EngineError> {
         let mut remainders = BTreeMap::new();
@@ -54,7 +75,7 @@ impl Batches {
             Ok(true)
         })?;
         let mut batches = Batches::default();
-        scan(view, &table::batch_key(0), &table::batch_key(u64::MAX), |key, stored| {
+        scan(view, &table::batch_key(0), &table::batch_key(end), |key, stored| {
             let first = table::read_number(key)?;
             let messages = read_batch(Bytes::copy_from_slice(stored))?;
             let holds = remainders.remove(&first).unwrap_or_else(|| vec![true; messages.len()]);
@@ -73,8 +94,8 @@ impl Batches {
         }
     }
 
-    /// Adds the message that was accepted last.
-    pub(super) fn push(&mut self, txn: &mut Txn<'_>, message: &Queued) {
+    /// Stores the message that was accepted last, without indexing it. Returns the name of its batch.
+    pub(super) fn push(&mut self, txn: &mut Txn<'_>, message: &Queued) -> u64 {
         let encoded = Bytes::from(message.encode_to_vec());
         if self.open.as_ref().is_some_and(|open| open.bytes + encoded.len() > RECORD_BYTES_MAX) {
             self.write_open(txn);
@@ -83,7 +104,25 @@ impl Batches {
         assert_eq!(place_of(open.first, message.seq), open.messages.len(), "a batch has consecutive numbers");
         open.bytes += encoded.len();
         open.messages.push(encoded);
-        self.holds.entry(open.first).or_default().push(true);
+        open.first
+    }
+
+    /// Indexes the next `count` messages of a batch.
+    pub(super) fn index(&mut self, first: u64, count: usize) {
+        self.holds.entry(first).or_default().extend(std::iter::repeat_n(true, count));
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Reads all messages of a batch.
+    pub(super) fn read_whole(&self, view: &dyn View, first: u64) -> Result<Vec<Queued>, EngineError> {
+        if let Some(open) = self.open.as_ref().filter(|open| open.first == first) {
+            return decode_all(first, &open.messages);
+        }
+        let stored = view.get_uncached(&table::batch_key(first))?.ok_or_else(|| missing(first))?;
+        decode_all(first, &read_batch(stored)?)
     }
 
     /// Takes a message out of its batch. Returns false if no batch holds it.
@@ -151,6 +190,42 @@ impl Batches {
 pub(crate) struct BatchCache {
     first: Option<u64>,
     messages: Vec<Bytes>,
+}
+
+/// Reads a message from a written batch that is not indexed.
+pub(super) fn read_unindexed(
+    view: &dyn View,
+    seq: u64,
+    cache: &mut BatchCache,
+) -> Result<Queued, EngineError> {
+    let is_in_cache = |first: &u64| *first <= seq && place_of(*first, seq) < cache.messages.len();
+    if let Some(first) = cache.first.filter(is_in_cache) {
+        return decode_message(first, &cache.messages, seq);
+    }
+    let (first, stored) = last_record(view, table::batch_key, seq + 1)?.ok_or_else(|| missing(seq))?;
+    *cache = BatchCache { first: Some(first), messages: read_batch(stored)? };
+    decode_message(first, &cache.messages, seq)
+}
+
+/// Returns the number and value of a table's last record before number `end`.
+fn last_record(
+    view: &dyn View,
+    key_of: fn(u64) -> Vec<u8>,
+    end: u64,
+) -> Result<Option<(u64, Bytes)>, EngineError> {
+    let mut last = None;
+    view.scan(&key_of(0), &key_of(end), true, &mut |key, stored| {
+        last = Some(table::read_number(key).map(|number| (number, Bytes::copy_from_slice(stored))));
+        ControlFlow::Break(())
+    })?;
+    last.transpose()
+}
+
+fn decode_all(first: u64, messages: &[Bytes]) -> Result<Vec<Queued>, EngineError> {
+    if messages.is_empty() {
+        return Err(missing(first));
+    }
+    (first..u64::MAX).take(messages.len()).map(|seq| decode_message(first, messages, seq)).collect()
 }
 
 fn place_of(first: u64, seq: u64) -> usize {

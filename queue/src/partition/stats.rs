@@ -22,7 +22,10 @@ impl Partition {
             let backlog = machine.backlog();
             let (live, dead) = match prefix.is_empty() {
                 true => (tally.live, tally.dead),
-                false => (backlog.count_keys(prefix), count_dead(view, prefix).map_err(QueueError::from)?),
+                false => {
+                    let live = machine.count_keys(view, prefix).map_err(QueueError::from)?;
+                    (live, count_dead(view, prefix).map_err(QueueError::from)?)
+                }
             };
             // A message whose ack is applied may be in the table of leases a moment longer.
             let counts = |seq: &u64| backlog.get(*seq).is_some_and(|header| header.key.starts_with(prefix));

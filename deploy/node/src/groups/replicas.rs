@@ -94,7 +94,8 @@ impl Replicas {
             self.data.insert(id.0 - 1, group);
             return Ok(());
         };
-        let group = self.add(id, QueueMachine::new(), holders, number + 1).await;
+        let machine = QueueMachine::with_window(self.partition.window_messages);
+        let group = self.add(id, machine, holders, number + 1).await;
         let group = group.context(ErrorKind::Other, format!("joining queue partition {number}"))?;
         let key = rng::secret_bytes().context(ErrorKind::Other, "making a key for receipts")?;
         let place = (number, self.file.queue.partitions);

@@ -7,6 +7,8 @@ use crate::machine::acks::RANGE_LEN_MAX;
 use crate::machine::batches::RECORD_BYTES_MAX;
 use crate::wire::pb::ForgetRequest;
 
+mod window;
+
 /// A member that applies entries of several commands.
 #[derive(Default)]
 struct Member {
@@ -38,12 +40,15 @@ impl Member {
         let written = MemoryView::copy_of(&txn);
         drop(txn);
         self.view = written;
-        assert_eq!(QueueMachine::load(&self.view).expect("healthy"), self.machine);
+        let loaded = QueueMachine::load(&self.view).expect("healthy");
+        if self.machine.window_messages == WINDOW_MESSAGES {
+            assert_eq!(loaded, self.machine);
+        }
         replies
     }
 
     fn restart(&mut self) {
-        self.machine = QueueMachine::load(&self.view).expect("healthy");
+        self.machine.restore(&self.view).expect("healthy");
     }
 
     /// Returns the receipt of a message, as a leader gives it that has leased every message once.
