@@ -222,7 +222,8 @@ mod tests {
     }
 
     fn blank(member: MemberId, vote: Option<MemberId>) -> PeerInfo {
-        PeerInfo { member, formed: false, lists_asker: false, bootstrap_vote: vote.map(MemberId::raft_id) }
+        let bootstrap_vote = vote.map(MemberId::raft_id);
+        PeerInfo { member, formed: false, lists_asker: false, bootstrap_vote, is_stalled: false }
     }
 
     /// Every voter is there, knows nothing and votes for `founder`, except those that answer as given.

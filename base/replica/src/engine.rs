@@ -181,6 +181,12 @@ pub trait Engine: View + 'static {
         Ok(())
     }
 
+    /// Returns true while flushes or compactions lag so far that writers must wait. The state's engine never blocks a
+    /// write itself, so callers who write much ask first (`state::State::await_room`).
+    fn is_stalled(&self) -> bool {
+        false
+    }
+
     /// Returns an error if the engine has failed, even in background work that no caller waited for.
     fn check(&self) -> Result<(), EngineError> {
         Ok(())

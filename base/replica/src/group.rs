@@ -6,10 +6,12 @@
 pub(crate) mod batcher;
 mod heartbeat;
 pub(crate) mod reads;
+mod stall;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -126,6 +128,12 @@ impl Group {
             let hint = self.leader().filter(|leader| *leader != self.own.node);
             return Err(ProposeError::NotLeader { hint });
         }
+        if self.state.is_stalled() {
+            self.counts.lock().refused += 1;
+            return Err(ProposeError::Refused(
+                "the leader's store is stalled: its disk lags behind".to_owned(),
+            ));
+        }
         let outcome =
             self.batcher.propose(self.state.check, command, urgency, self.config.propose_deadline).await;
         outcome.inspect_err(|error| {
@@ -190,7 +198,10 @@ impl Group {
             purged_index: index(&metrics.purged),
             members: members.collect(),
             joint: membership.get_joint_config().len() > 1,
-            counts: *self.counts.lock(),
+            counts: Counts {
+                applying_us: self.state.applying_us.load(Ordering::Relaxed),
+                ..*self.counts.lock()
+            },
         }
     }
 

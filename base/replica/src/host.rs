@@ -254,6 +254,7 @@ impl Host {
             tokio::spawn(Arc::clone(&group).serve_readers(false)),
             tokio::spawn(Arc::clone(&group).serve_readers(true)),
             tokio::spawn(Arc::clone(&group).shorten_log(log)),
+            tokio::spawn(Arc::clone(&group).step_aside_in_stalls()),
         ];
         group
     }
@@ -276,6 +277,11 @@ impl Host {
     pub fn check_storage(&self) -> Result<(), EngineError> {
         self.engines.log.check()?;
         self.engines.state.check()
+    }
+
+    /// Returns true while an engine takes no writes, because its flushes or compactions lag.
+    pub fn is_stalled(&self) -> bool {
+        self.engines.state.is_stalled() || self.engines.log.is_stalled()
     }
 
     pub fn status(&self) -> Vec<GroupStatus> {

@@ -32,6 +32,13 @@ pub(crate) const READERS_WAITING_MAX: usize = 65_536;
 /// busy cluster does not appear to have no leader.
 pub const LEADER_LOST_AFTER: Duration = Duration::from_millis(3_000);
 
+/// Interval at which a writer asks whether a stalled engine has caught up.
+pub(crate) const STALL_LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Time for which commands wait for a stalled engine. After it, new ones are refused and the leader steps aside.
+pub(crate) const STALL_PATIENCE: Duration = Duration::from_millis(200);
+/// Pause before a stalled leader looks for a successor again.
+pub(crate) const STEP_ASIDE_EVERY: Duration = Duration::from_millis(250);
+
 /// Number of syncs that a member allows for the rest of an election, after it has stored a vote.
 pub(crate) const ELECTION_PAUSE_SYNCS: u32 = 3;
 /// Maximum time for which a member delays its next election.

@@ -42,6 +42,7 @@ pub(crate) struct PeerInfo {
     pub(crate) lists_asker: bool,
     /// Raft id of the member that may bootstrap the group by this member's vote.
     pub(crate) bootstrap_vote: Option<u64>,
+    pub(crate) is_stalled: bool,
 }
 
 pub(crate) type Answer = Result<PeerInfo, String>;
@@ -96,7 +97,13 @@ impl Links {
             format!("{address} answered with the invalid member id {}", shown(reply.member))
         })?;
         let bootstrap_vote = (reply.promised != 0).then_some(reply.promised);
-        Ok(PeerInfo { member, formed: reply.formed, lists_asker: reply.named, bootstrap_vote })
+        Ok(PeerInfo {
+            member,
+            formed: reply.formed,
+            lists_asker: reply.named,
+            bootstrap_vote,
+            is_stalled: reply.stalled,
+        })
     }
 
     /// Returns the members at whose address a different member answers, each with that member's refusal.

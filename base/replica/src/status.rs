@@ -67,4 +67,6 @@ pub struct Counts {
     pub appends_received: u64,
     /// Whole snapshots that a leader has sent.
     pub snapshots_received: u64,
+    /// Time spent on applying entries, which one task does, in microseconds.
+    pub applying_us: u64,
 }

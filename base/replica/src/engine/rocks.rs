@@ -12,6 +12,7 @@
 //! Not here: compression (entries are opaque and short-lived) and column families (prefixes divide the one
 //! key space).
 
+mod flow;
 pub mod padding;
 pub mod wal;
 
@@ -20,13 +21,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use rocksdb::properties::BACKGROUND_ERRORS;
+use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
     DBCompressionType, DBRawIterator, DBRecoveryMode, LogLevel, Options, ReadOptions, Snapshot, WriteBatch,
     WriteOptions,
 };
 
+use self::flow::FlowControl;
 use crate::engine::{Batch, Engine, EngineError, Op, REPLACE, View, Visit};
 use world::blocking::off_the_scheduler;
 
@@ -70,7 +72,7 @@ const FILTER_PARTITION_BYTES: usize = 32 << 10;
 const FILTER_BITS_PER_KEY: f64 = 12.0;
 /// Lets the cache size its table by the blocks that it holds.
 const ANY_BLOCK_BYTES: usize = 0;
-const WRITE_BUFFERS_MAX: i32 = 4;
+const LOG_BUFFERS_MAX: i32 = 4;
 /// Size from which a batch is slow to write. Writes of all other groups wait for it.
 const LARGE_BATCH_BYTES: usize = 1 << 20;
 /// Share of a memtable that its Bloom filter takes: about ten bits per record of 50 bytes.
@@ -81,23 +83,30 @@ pub struct RocksEngine {
     mode: Mode,
     failed: OnceLock<EngineError>,
     large_writes: AtomicUsize,
+    flow: FlowControl,
     /// Dropped last.
     _lock: wal::InstanceLock,
 }
 
 impl RocksEngine {
     pub fn open(path: &Path, mode: Mode, memory: Memory) -> Result<Arc<RocksEngine>, EngineError> {
-        RocksEngine::open_with(path, mode, options(mode, memory))
+        let flow = FlowControl::new(memory.write_buffer_bytes, true);
+        RocksEngine::open_with(path, mode, &options(mode, memory), flow)
     }
 
     /// Opens an instance without background compaction, so that its files depend only on the calls made.
     pub fn open_uncompacted(dir: &Path, mode: Mode, memory: Memory) -> Result<Arc<RocksEngine>, EngineError> {
         let mut options = options(mode, memory);
         options.set_disable_auto_compactions(true);
-        RocksEngine::open_with(dir, mode, options)
+        RocksEngine::open_with(dir, mode, &options, FlowControl::new(memory.write_buffer_bytes, false))
     }
 
-    fn open_with(path: &Path, mode: Mode, options: Options) -> Result<Arc<RocksEngine>, EngineError> {
+    fn open_with(
+        path: &Path,
+        mode: Mode,
+        options: &Options,
+        flow: FlowControl,
+    ) -> Result<Arc<RocksEngine>, EngineError> {
         let failed = |error: std::io::Error| EngineError::Failed(format!("{}: {error}", path.display()));
         std::fs::create_dir_all(path).map_err(failed)?;
         let lock = wal::InstanceLock::take(path).map_err(failed)?.ok_or_else(|| {
@@ -111,10 +120,10 @@ impl RocksEngine {
             Mode::Log => wal::repair(path, &lock)?,
             Mode::State => wal::refuse_any_record(path)?,
         }
-        let db = DB::open(&options, path).map_err(|error| refusal(path, mode, &error))?;
+        let db = DB::open(options, path).map_err(|error| refusal(path, mode, &error))?;
         let db = Arc::new(db);
         let large_writes = AtomicUsize::new(0);
-        Ok(Arc::new(RocksEngine { db, mode, failed: OnceLock::new(), large_writes, _lock: lock }))
+        Ok(Arc::new(RocksEngine { db, mode, failed: OnceLock::new(), large_writes, flow, _lock: lock }))
     }
 
     fn healthy(&self) -> Result<(), EngineError> {
@@ -150,6 +159,7 @@ impl RocksEngine {
             Mode::Log => options.set_sync(sync),
             Mode::State => options.disable_wal(true),
         }
+        self.flow.count_write(batch.size_bytes());
         let large = usize::from(batch.size_bytes() >= LARGE_BATCH_BYTES);
         let under_way = self.large_writes.fetch_add(large, Ordering::Relaxed) + large;
         let write = || self.db.write_opt(write_batch(batch), &options);
@@ -209,7 +219,14 @@ impl Engine for RocksEngine {
         self.compact_range(Some(from), Some(to))
     }
 
-    // RocksDB retries failed background work, sometimes forever, and stalls writes when its memory is full.
+    fn is_stalled(&self) -> bool {
+        match self.mode {
+            Mode::Log => flow::figure(&self.db, IS_WRITE_STOPPED) != 0,
+            Mode::State => self.flow.is_stalled(&self.db),
+        }
+    }
+
+    // RocksDB retries failed background work, sometimes forever, which would look like a stall.
     fn check(&self) -> Result<(), EngineError> {
         let failure = match self.db.property_int_value(BACKGROUND_ERRORS) {
             Ok(None | Some(0)) => return self.healthy(),
@@ -260,7 +277,6 @@ fn options(mode: Mode, memory: Memory) -> Options {
     options.create_if_missing(true);
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(memory.write_buffer_bytes);
-    options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
     options.set_max_background_jobs(memory.background_jobs.into());
     options.set_max_subcompactions((memory.background_jobs / 2).into());
     options.set_max_open_files(OPEN_FILES_MAX);
@@ -278,11 +294,14 @@ fn options(mode: Mode, memory: Memory) -> Options {
     match mode {
         Mode::Log => {
             options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+            // The log has a thread of its own, which RocksDB may stall.
+            options.set_max_write_buffer_number(LOG_BUFFERS_MAX);
             options.set_recycle_log_file_num(0);
             options.set_track_and_verify_wals_in_manifest(true);
             options.set_max_total_wal_size(WAL_BYTES_MAX);
         }
         Mode::State => {
+            flow::disable_stalls(&mut options);
             options.set_atomic_flush(true);
             // A new key is looked up before it is written. The filter saves searching the whole memtable.
             options.set_memtable_whole_key_filtering(true);

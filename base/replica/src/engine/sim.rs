@@ -50,6 +50,7 @@ struct DiskState {
     live: Arc<Keys>,
     unsynced: Vec<Batch>,
     faults: Faults,
+    is_stalled: bool,
     usage: Usage,
 }
 
@@ -65,6 +66,11 @@ impl SimDisk {
 
     pub fn set_faults(&self, faults: Faults) {
         self.state.lock().faults = faults;
+    }
+
+    /// Makes engines report that their flushes lag, or that they have caught up.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.state.lock().is_stalled = is_stalled;
     }
 
     pub fn usage(&self) -> Usage {
@@ -220,6 +226,10 @@ impl Engine for SimEngine {
     // As with RocksDB, a node must stop even after a failed write that no group waited for.
     fn check(&self) -> Result<(), EngineError> {
         self.failed.lock().clone().map_or(Ok(()), Err)
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.state.lock().is_stalled
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {

@@ -163,7 +163,13 @@ impl Group {
             (membership.voter_ids().next().is_some(), membership.get_node(&asker.raft_id()).is_some())
         });
         let (formed, lists_asker) = known.await.map_err(unavailable)?;
-        Ok(PeerInfo { member: self.own, formed, lists_asker, bootstrap_vote })
+        Ok(PeerInfo {
+            member: self.own,
+            formed,
+            lists_asker,
+            bootstrap_vote,
+            is_stalled: self.state.lacks_room(),
+        })
     }
 
     pub(super) async fn read_index(&self) -> Result<u64, Status> {

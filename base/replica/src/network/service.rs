@@ -123,6 +123,7 @@ impl Peer for PeerService {
             formed: info.formed,
             named: info.lists_asker,
             promised: info.bootstrap_vote.unwrap_or(0),
+            stalled: info.is_stalled,
         }))
     }
 

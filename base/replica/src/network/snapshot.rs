@@ -175,6 +175,7 @@ pub(super) async fn receive(
         if let Some(seal) = part.seal {
             break seal;
         }
+        group.state.await_room().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let written = kept.as_mut().map(|kept| kept.staged.write_page(part.page));
         if let Some(Err(error)) = written {
             *kept = None;

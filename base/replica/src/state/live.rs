@@ -12,10 +12,12 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 use world::{GroupId, UnixMs};
 
 use crate::codec::{self, pb};
 use crate::engine::{Batch, Engine, EngineError, View, is_empty};
+use crate::limits::{STALL_LOOK_EVERY, STALL_PATIENCE};
 use crate::machine::{At, Machine, PrefixView, Txn};
 use crate::state::keys::{self, Kind};
 use crate::state::read_cache::{CachedView, ReadCache};
@@ -105,11 +107,15 @@ pub struct State {
     /// The log durably held every entry below this index, according to the state that was found at start.
     pub(crate) logged_next: u64,
     announced: watch::Sender<u64>,
+    /// True while a write has waited for the engine longer than [`STALL_PATIENCE`].
+    pub(crate) stalled: watch::Sender<bool>,
     generation_next: AtomicU32,
     /// A copy of `LiveState::generation` for readers that must not wait. Set before the old one is deleted.
     pub(super) in_force: AtomicU32,
     /// A copy of `LiveState::now` for the same readers.
     applied_ms: AtomicU64,
+    /// Time spent on applying entries since the start, in microseconds.
+    pub(crate) applying_us: AtomicU64,
 }
 
 impl State {
@@ -151,6 +157,8 @@ impl State {
             log: OnceLock::new(),
             logged_next: head.logged_next,
             announced: watch::Sender::new(live.applied.map_or(0, |id| id.index)),
+            stalled: watch::Sender::new(false),
+            applying_us: AtomicU64::new(0),
             generation_next: AtomicU32::new(live.generation + 1),
             in_force: AtomicU32::new(live.generation),
             applied_ms: AtomicU64::new(live.now.0),
@@ -164,6 +172,35 @@ impl State {
     pub(crate) fn pack(&self, now: UnixMs, commands: &[Bytes]) -> Proposal {
         let level = commands.iter().map(self.level_of).max().unwrap_or(0);
         Proposal { level, ..Proposal::pack(now.0, commands.iter().map(Bytes::as_ref)) }
+    }
+
+    /// Waits until the engine can take more writes. Call it without the lock, so that readers go on meanwhile.
+    pub(crate) async fn await_room(&self) -> Result<(), EngineError> {
+        if self.engine.is_stalled() {
+            let began = Instant::now();
+            while self.engine.is_stalled() {
+                self.engine.check()?;
+                self.tell_stalled(self.is_stalled() || began.elapsed() >= STALL_PATIENCE);
+                sleep(STALL_LOOK_EVERY).await;
+            }
+        }
+        self.tell_stalled(false);
+        Ok(())
+    }
+
+    fn tell_stalled(&self, is_stalled: bool) {
+        self.stalled.send_if_modified(|told| std::mem::replace(told, is_stalled) != is_stalled);
+    }
+
+    /// Returns true if the engine has stalled for so long that commands should not wait for it.
+    pub(crate) fn is_stalled(&self) -> bool {
+        // A waiter that was cancelled leaves the flag behind.
+        *self.stalled.borrow() && self.engine.is_stalled()
+    }
+
+    /// Returns true if the engine takes no writes just now, even if this group has none.
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.engine.is_stalled()
     }
 
     /// Returns the index below which entries are both applied and durable in the log, so never truncated.

@@ -16,6 +16,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
+use tokio::time::Instant;
 use world::blocking::off_the_scheduler;
 use world::mutant::{Mutant, armed};
 use world::{GroupId, UnixMs};
@@ -71,13 +72,15 @@ impl StateStore {
         let ready = staged.ready(core.group);
         let (generation, now_ms) =
             ready.ok_or_else(|| io::Error::other("the snapshot was not sealed for this group"))?;
-        let mut live = core.live.write();
+        let live = core.live.read();
         if live.applied > meta.last_log_id {
             return Err(io::Error::other(format!("the snapshot {meta} is older than the state")));
         }
         let old_generation = live.generation;
         assert!(generation != old_generation, "a snapshot is received beside the state");
         let now = live.now.max(UnixMs(now_ms));
+        // The flush below may stall, so readers go on in the old generation. Nothing is applied meanwhile.
+        drop(live);
         let mut batch = Batch::with_capacity(3);
         // What the log lacks of it came with the snapshot.
         let applied = meta.last_log_id.as_ref().map(codec::log_id_to_pb);
@@ -88,6 +91,7 @@ impl StateStore {
         put_reported(&mut batch, core.group, meta);
         core.engine.write_durable(batch)?;
         staged.into_installed();
+        let mut live = core.live.write();
         live.generation = generation;
         core.in_force.store(generation, Ordering::Release);
         live.applied = meta.last_log_id;
@@ -116,6 +120,7 @@ impl StateStore {
             let (key, value) = pair?;
             push(&mut page, &key, &value);
             if COPY_PAGE_BYTES <= page.len() {
+                self.core.await_room().await?;
                 staged.write_page(page.split().freeze())?;
             }
         }
@@ -158,9 +163,12 @@ impl RaftStateMachine<TypeConfig> for StateStore {
             if run.is_empty() {
                 return Ok(());
             }
+            self.core.await_room().await?;
+            let began = Instant::now();
             let apply = || self.core.apply_run(run);
             let answers = if bytes < LONG_RUN_BYTES { apply() } else { off_the_scheduler(apply) };
             let answers = answers?;
+            self.core.applying_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
             self.core.announce();
             for (responder, replies) in answers {
                 responder.send(replies);
@@ -203,6 +211,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateBuilder {
 
     async fn build_snapshot(&mut self) -> Result<StateSnapshot, io::Error> {
         let core = &*self.core;
+        core.await_room().await?;
         // Written before the flush: when the record survives, so does everything applied before.
         core.engine.write(Batch::with(|batch| put_reported(batch, core.group, &self.pinned.meta)))?;
         if !armed(Mutant::SnapshotNotFlushed) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use replica::engine::sim::Faults;
-use replica::error::TransferError;
+use replica::error::{ProposeError, TransferError};
 use replica::group::Group;
 use replica::member::{Member, Paced};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -17,7 +17,7 @@ use world::rhythm::TICK;
 
 use crate::cluster::cutnet::{CutNet, Cuts};
 use crate::cluster::longnet::LongNet;
-use crate::cluster::{Chain, NODES, node};
+use crate::cluster::{Chain, NODES, commands, node};
 use crate::power::{Machine, MemNet, Running, address, chance, runtime};
 
 const FORMED_WITHIN: Duration = Duration::from_secs(2);
@@ -120,6 +120,33 @@ async fn a_lost_leader_stops_writes_for_under_two_seconds() {
     let trio = Trio::formed().await;
     trio.cut_off("a1");
     timeout(FAILOVER_WITHIN, trio.write_at(&["b1", "c1"])).await.expect("a write is acknowledged in time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_leader_hands_over_to_the_member_that_can_apply_and_still_votes() {
+    let trio = Trio::formed().await;
+    trio.machines[0].state.set_stalled(true);
+    trio.machines[1].state.set_stalled(true);
+    let stuck = timeout(UNDISTURBED_WITHIN, trio.group("a1").propose("stuck".into())).await;
+    assert!(!matches!(stuck, Ok(Ok(_))), "nothing is acknowledged before it is applied");
+    timeout(UNDISTURBED_WITHIN, trio.write_at(&["c1"])).await.expect("c1 leads, by a stalled member's vote");
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_all_stores_stall_the_leader_stays_and_refuses_at_once() {
+    let trio = Trio::formed().await;
+    let leader = trio.group("a1");
+    let term = leader.standing().term;
+    trio.machines.iter().for_each(|machine| machine.state.set_stalled(true));
+    assert!(matches!(leader.propose("stuck".into()).await, Err(ProposeError::Unknown(_))));
+
+    let refused = timeout(LOOK_EVERY, leader.propose("refused".into())).await;
+    assert!(matches!(refused, Ok(Err(ProposeError::Refused(_)))), "{refused:?}");
+    assert_eq!(leader.standing().term, term);
+
+    trio.machines.iter().for_each(|machine| machine.state.set_stalled(false));
+    leader.propose("later".into()).await.expect("it has recovered");
+    assert_eq!(commands(leader), ["command", "later", "stuck"]);
 }
 
 /// Loses the leader while `slow` members sync slowly, and requires a write `within` this time.

@@ -75,7 +75,7 @@ pub struct Machine {
     name: &'static str,
     dir: tempfile::TempDir,
     log: SimDisk,
-    state: SimDisk,
+    pub state: SimDisk,
     /// Time that is added to each sync of the log.
     pub slowness: Arc<Mutex<Duration>>,
     pub replica: ReplicaConfig,

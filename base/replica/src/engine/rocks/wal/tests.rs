@@ -299,7 +299,8 @@ async fn a_log_that_lost_its_newest_file_with_a_vote_is_refused_although_an_olde
     let image = directory.path().join("image");
     let mut options = options(Mode::Log, SMALL);
     options.set_min_write_buffer_number_to_merge(2);
-    let engine = RocksEngine::open_with(&live, Mode::Log, options).expect("new");
+    let flow = super::super::FlowControl::new(SMALL.write_buffer_bytes, true);
+    let engine = RocksEngine::open_with(&live, Mode::Log, &options, flow).expect("new");
     let writer = LogWriter::start_thread(engine.clone()).expect("a thread");
     let mut log = LogStore::open(GroupId(1), engine.clone(), writer.clone()).expect("empty");
     let vote = |term| Vote { leader_id: LeaderId::new(term, 257), committed: false };
