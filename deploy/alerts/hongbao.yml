@@ -299,6 +299,14 @@ groups:
           summary: 'The disk of {{ $labels.instance }} has no vote; losing another zone would stop the cluster'
           runbook: docs/operating/on-call.md#a-disk-is-lost
 
+      # Stalls come in bursts, so the share of the time counts.
+      - alert: StoreIsStalled
+        expr: avg_over_time(hongbao_store_stalled[2m]) > 0.2
+        labels: { severity: page }
+        annotations:
+          summary: The disk of {{ $labels.instance }} lags behind its writes; opens fail if all zones do
+          runbook: docs/operating/on-call.md#a-store-is-stalled
+
       - alert: WallClockIsWrong
         expr: abs(hongbao_wall_clock_ahead_seconds) > 0.25
         for: 2m

@@ -27,6 +27,7 @@ tests:
       - { series: 'hongbao_zone_lost{of="c"}', values: '1x40' }
       - { series: 'hongbao_zone_degraded{of="a"}', values: '1x40' }
       - { series: 'hongbao_groups_without_vote{instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_store_stalled{instance="a1"}', values: '1x40' }
       - { series: 'hongbao_wall_clock_ahead_seconds{instance="a1"}', values: '-3600x40' }
       - { series: 'hongbao_certificate_expires_seconds{instance="a1"}', values: '86400x40' }
       - { series: hongbao_unauthorized_total, values: '0+60x40' }
@@ -52,6 +53,7 @@ tests:
           - { labels: '{alertname="NodeDoesNotServe"}', value: 1 }
           - { labels: '{alertname="QuorumIsLost"}', value: 1 }
           - { labels: '{alertname="DiskDoesNotVote"}', value: 1 }
+          - { labels: '{alertname="StoreIsStalled"}', value: 1 }
           - { labels: '{alertname="WallClockIsWrong"}', value: 1 }
           - { labels: '{alertname="CertificateEnds"}', value: 1 }
           - { labels: '{alertname="SessionsAreRefused"}', value: 1 }
@@ -96,6 +98,7 @@ tests:
       - { series: 'hongbao_zone_lost{of="a"}', values: '0x20 1 0x20' }
       - { series: 'hongbao_zone_degraded{of="b"}', values: '0x20 1 0x20' }
       - { series: 'hongbao_groups_without_vote{instance="a1"}', values: '0x40' }
+      - { series: 'hongbao_store_stalled{instance="a1"}', values: '0x21 1 0x18' }
       - { series: 'hongbao_wall_clock_ahead_seconds{instance="a1"}', values: '0.02x40' }
       - { series: 'hongbao_certificate_expires_seconds{instance="a1"}', values: '31536000x40' }
       - { series: hongbao_unauthorized_total, values: '0+30x40' }

@@ -38,6 +38,8 @@ const FAULTS: &[(&str, Effects)] = &[
         "drill run rotten-disk.toml",
         &[("node-ended-by-itself", 1), ("start-refused", 4), ("refused-disk-replaced", 2)],
     ),
+    // A stalled leader steps aside. While all stores stall, opens are shed, and afterwards they succeed.
+    ("drill run stalled-store.toml", &[("stalled-store", 2)]),
     // A node whose disk is full or fails a sync ends.
     ("drill run failing-disk.toml", &[("node-ended-by-itself", 2), ("supervised-restart", 2)]),
     (

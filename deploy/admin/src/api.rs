@@ -89,6 +89,9 @@ pub struct NodeReport {
     pub groups: Vec<GroupReport>,
     #[serde(default)]
     pub problems: Vec<String>,
+    /// True while its store takes no writes, because flushes or compactions lag.
+    #[serde(default)]
+    pub store_stalled: bool,
     pub slots: BTreeMap<SlotNo, SlotStatus>,
     pub verified: Vec<FileNo>,
     /// Build that this node has seen end, with no open in flight. It acknowledges no more opens of that

@@ -41,6 +41,8 @@ struct Pace {
     times: SyncTimes,
     /// Added to every sync while the disk is slow.
     slower_by_ms: u64,
+    /// True while the flushes of the state lag.
+    is_stalled: bool,
     chance: Stream,
 }
 
@@ -57,7 +59,7 @@ impl SimStorage {
     pub fn new(times: SyncTimes, chance: Stream, scratch: Option<&Arc<Scratch>>) -> SimStorage {
         assert!(times.min_ms <= times.max_ms, "times that can be drawn: {times:?}");
         assert!(times.stall_one_in > 0, "times that can be drawn: {times:?}");
-        let pace = Arc::new(Mutex::new(Pace { times, slower_by_ms: 0, chance }));
+        let pace = Arc::new(Mutex::new(Pace { times, slower_by_ms: 0, is_stalled: false, chance }));
         let empty = |mode| -> EngineBackend {
             match scratch {
                 None => Arc::new(SimDisk::new()),
@@ -85,6 +87,14 @@ impl SimStorage {
 
     pub(crate) fn slow_down(&self, by_ms: u64) {
         self.pace.lock().slower_by_ms = by_ms;
+    }
+
+    pub(crate) fn set_stalled(&self, is_stalled: bool) {
+        self.pace.lock().is_stalled = is_stalled;
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.pace.lock().is_stalled
     }
 
     /// Cuts the power of both engines; returns the number of lost batches. What survives is drawn

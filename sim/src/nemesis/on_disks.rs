@@ -1,4 +1,4 @@
-//! Disk faults (lost, swapped, damaged, full, slow), and the replacement of damaged disks.
+//! Disk faults (lost, swapped, damaged, full, slow, stalled), and the replacement of damaged disks.
 //!
 //! Invariant: a lost or damaged disk is replaced by an empty one. That happens when `lose-disk` ends, when
 //! the node has refused to start on the disk, or when all faults end.
@@ -77,6 +77,10 @@ impl Nemesis {
             Kind::SlowDisk => {
                 self.hampered.insert(site.id);
                 site.storage().slow_down(fault.amount.unsigned_abs());
+            }
+            Kind::StalledStore => {
+                self.hampered.insert(site.id);
+                site.storage().set_stalled(true);
             }
             Kind::FullDisk => {
                 self.hampered.insert(site.id);
@@ -189,6 +193,7 @@ fn tickets(stage: &Stage) -> Vec<FileEntry> {
 /// Makes a disk fast again, with free space.
 pub(super) fn mend(site: &Site) {
     site.storage().slow_down(0);
+    site.storage().set_stalled(false);
     site.storage().log.set_faults(Faults::default());
     site.storage().state.set_faults(Faults::default());
     site.disk().set_full(false);

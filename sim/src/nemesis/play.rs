@@ -160,7 +160,7 @@ impl Nemesis {
         }
         for site in victims {
             match fault.kind {
-                Kind::SlowDisk | Kind::FullDisk => {
+                Kind::SlowDisk | Kind::StalledStore | Kind::FullDisk => {
                     self.hampered.remove(&site.id);
                     on_disks::mend(&site);
                 }

@@ -246,7 +246,8 @@ impl<'a> Builder<'a> {
 
     fn at_node(&mut self, class: Class, chance: &mut Stream) {
         let weak = pick(&self.scene.nodes_of(self.weak), chance);
-        let needs_replicas = matches!(class, Class::Election | Class::Snapshot | Class::FailedSync);
+        let needs_replicas =
+            matches!(class, Class::Election | Class::Snapshot | Class::FailedSync | Class::StalledStore);
         let able = if needs_replicas { self.scene.voters() } else { self.scene.nodes.clone() };
         let node = pick(&able, chance);
         let Some(mut window) = self.room(&[node], || self.window(chance)) else { return };
@@ -257,6 +258,8 @@ impl<'a> Builder<'a> {
         let nodes = match class {
             Class::BitRot | Class::TicketFile => vec![weak],
             Class::Backlog => self.scene.nodes.clone(),
+            // All zones apply the same writes, so they tend to lag together.
+            Class::StalledStore if chance.random_ratio(1, 2) => able,
             _ => vec![node],
         };
         self.add(kind, window, at(&nodes), amount);
@@ -423,6 +426,7 @@ fn kind(class: Class, chance: &mut Stream) -> (Kind, i64) {
         C::Pause => (Kind::Pause, 0),
         C::Backlog => (Kind::StopSettlers, 0),
         C::FullDisk => (Kind::FullDisk, 0),
+        C::StalledStore => (Kind::StalledStore, 0),
         C::SlowDisk => (Kind::SlowDisk, chance.random_range(1..=250)),
         C::FailedSync => (Kind::FailSync, 0),
         C::BitRot => (Kind::BitRot(store(chance)), chance.random_range(1..=16)),

@@ -67,7 +67,7 @@ classes! {
     Crash, PowerCut, Blackout, Pause, Zone, Partition, OneWay, Flap, Hold, Latency, Loss, Repeat,
     SlowDisk, FullDisk, FailedSync, BitRot, DamagedFile, LostDisk, SwappedDisks, Clock, Election, Snapshot,
     Overload, Clients, Backlog, Bank, TicketFile, OldController, Operator, Amnesia, Zombie, Surge,
-    SlowSurvivors, NodesDown,
+    SlowSurvivors, NodesDown, StalledStore,
 }
 
 impl fmt::Display for Class {
@@ -117,6 +117,7 @@ kinds! {
     LoseMessages = "lose-messages", Loss, Links, Spell, 1..=100, "every 100 ms, with a chance of {amount} %, the messages in flight between {where} and {and} are lost";
     RepeatMessages = "repeat-messages", Repeat, All, Spell, 1..=100, "{amount} % of the requests arrive twice";
     SlowDisk = "slow-disk", SlowDisk, Nodes, Spell, 1..=60_000, "each sync at {where} takes {amount} ms longer";
+    StalledStore = "stalled-store", StalledStore, Nodes, Spell, 0..=0, "the store of {where} stalls, because its flushes lag";
     FullDisk = "full-disk", FullDisk, Nodes, Spell, 0..=0, "the disk of {where} is full";
     FailSync = "fail-sync", FailedSync, Nodes, Moment, 0..=0, "the next sync at {where} fails";
     BitRot(Store) = "bit-rot", BitRot, Nodes, Moment, 1..=1_000_000, "{amount} bits of the {how} at {where} flip";

@@ -9,7 +9,7 @@ use world::{NodeId, UnixMs};
 use super::checks::{Checks, Finding, Verdict, of_nodes, warning};
 use super::warnings::{
     FIRST_RELEASE, WARN_DAYS, certificate_warning, clock_warning, payer_warning, problem_sentence,
-    zone_warning,
+    stall_warning, zone_warning,
 };
 use crate::api::program::Program;
 use crate::api::{NodeReport, ZoneHealth};
@@ -49,6 +49,7 @@ pub(super) fn check_reports(
         "the nodes' clocks agree",
         of_nodes(reports, |it| clock_warning(it.wall_ahead_ms).map(warning)),
     );
+    checks.add("stores", "no store is stalled", of_nodes(reports, |it| stall_warning(it).map(warning)));
     let mut found = of_nodes(reports, |it| certificate_warning(it.tls, now).map(warning));
     found.extend(of_nodes(reports, |it| slow_handshakes(cluster, it)));
     let left = own.map(|end| end.since(now)).filter(|left| *left < SOON);

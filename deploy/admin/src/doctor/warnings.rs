@@ -57,6 +57,15 @@ pub fn zone_warning(report: &NodeReport) -> Option<String> {
     both.into_iter().flatten().reduce(|failed, drained| format!("{failed}, and {drained}"))
 }
 
+/// Describes a store whose disk lags behind its writes, with the fix.
+pub fn stall_warning(report: &NodeReport) -> Option<String> {
+    report.store_stalled.then(|| {
+        "its store is stalled: the disk lags behind the writes. Other zones lead meanwhile, and opens are \
+         refused if they stall too. Check `iostat -x 1`, and see docs/operating/on-call.md#a-store-is-stalled"
+            .to_owned()
+    })
+}
+
 /// Describes a wall clock that is this far ahead, with the fix; `None` if it is within tolerance.
 pub fn clock_warning(ahead_ms: i64) -> Option<String> {
     let off = Duration::from_millis(ahead_ms.unsigned_abs());

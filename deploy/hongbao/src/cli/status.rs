@@ -11,7 +11,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::doctor::warnings::{
     Answer, FIRST_RELEASE, certificate_warning, clock_warning, majority_warning, payer_warning,
-    payout_warnings, problem, zone_warning,
+    payout_warnings, problem, stall_warning, zone_warning,
 };
 use admin::doctor::{judge_zones, restore_warnings, rule_warnings};
 use admin::error::{ErrorKind, OpError, Result};
@@ -228,12 +228,12 @@ fn programs(answers: &[(NodeId, Answer)]) -> String {
     nodes_by_program.into_iter().map(line).collect()
 }
 
-/// Returns a node's warnings: a failover or drain that is still in force, its clock, its certificates, and
-/// its payer.
+/// Returns a node's warnings: a failover or drain that is still in force, its store, its clock, its
+/// certificates, and its payer.
 fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
     let clock = clock_warning(report.wall_ahead_ms);
     let halted = payer_warning(report);
-    [zone_warning(report), clock, certificate_warning(report.tls, now), halted]
+    [zone_warning(report), stall_warning(report), clock, certificate_warning(report.tls, now), halted]
         .into_iter()
         .flatten()
         .collect()

@@ -136,6 +136,8 @@ impl AdminContext {
         let leases_refused: u64 =
             self.partitions.all().iter().map(|partition| partition.leases_refused()).sum();
         page.figure("hongbao_serving", "1 if this node serves in all its roles.", u8::from(report.serving));
+        let help = "1 while this node's store takes no writes, because its flushes or compactions lag.";
+        page.figure("hongbao_store_stalled", help, u8::from(report.store_stalled));
         let started = self.started_at.0 as f64 / 1_000.0;
         page.figure("hongbao_start_time_seconds", "Unix time at which this process started.", started);
         page.figure("hongbao_panics_total", "Panics in this process.", PANICS.load(Ordering::Relaxed));

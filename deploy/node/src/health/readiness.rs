@@ -129,6 +129,7 @@ impl AdminContext {
             boot_epoch: access.boot_epoch,
             groups,
             problems,
+            store_stalled: self.host.is_stalled(),
             slots: access.slots,
             verified: verified.into_iter().collect(),
             ended: self.payments.ended(),

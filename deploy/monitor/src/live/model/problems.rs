@@ -381,6 +381,13 @@ impl Findings<'_> {
         let nodes_where = |is_so: &dyn Fn(&NodeReport) -> bool| -> Vec<NodeId> {
             reports.values().filter(|report| is_so(report)).map(|report| report.node).collect()
         };
+        let stalled = nodes_where(&|report| report.store_stalled);
+        if !stalled.is_empty() {
+            let names = names(stalled);
+            let text =
+                [&*format!("The disk lags behind on {names}."), &*format!("{names} 的磁盘写入跟不上。")];
+            self.add(Warning, "stalled", text, "doctor");
+        }
         let wrong = nodes_where(&|report| clock_warning(report.wall_ahead_ms).is_some());
         if let Some(first) = wrong.first().copied() {
             let names = names(wrong);
