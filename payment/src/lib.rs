@@ -11,6 +11,7 @@ pub mod archive;
 pub mod books;
 mod bulk;
 pub mod cash;
+pub mod cores;
 pub mod counters;
 pub mod deletion;
 pub mod events;

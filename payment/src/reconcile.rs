@@ -34,7 +34,7 @@ mod spill;
 pub mod statement;
 mod tail;
 
-pub(crate) use accepted::count_settled;
+pub(crate) use accepted::SettledCount;
 pub use checkpoint::FORMAT as CHECKPOINT_FORMAT;
 pub use plan::Difference;
 pub use progress::{Observer, Progress, Stage};

@@ -21,10 +21,12 @@ pub fn runtime() -> io::Result<Runtime> {
 /// Runs `work`, which may take long or wait for the disk. A worker of a multi-threaded runtime hands its
 /// other tasks over first. On plain threads and in the simulator the work simply runs in place.
 pub fn off_the_scheduler<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
-    }
+    if has_threads() { tokio::task::block_in_place(work) } else { work() }
+}
+
+/// Returns true within a multi-threaded runtime. In the simulator, no work may leave its one thread.
+pub fn has_threads() -> bool {
+    Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 #[cfg(test)]

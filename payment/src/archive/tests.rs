@@ -23,10 +23,10 @@ use crate::payout::releaser::Releaser;
 use crate::payout::store;
 use crate::payout::testing::{Till, held_at, login, review};
 use crate::reconcile::release_run::release;
-use crate::reconcile::{Sources, count_settled, reconcile};
+use crate::reconcile::{SettledCount, Sources, reconcile};
 use crate::row::Reason;
 use crate::testing::Scene;
-use crate::{bulk, fund, refund};
+use crate::{bulk, fund, keyspace, refund};
 
 const OPENS: [(u64, usize); 5] = [(1, 0), (2, 5), (3, 9), (4, 17), (1, 31)];
 const OTHER: BuildId = BuildId([0xac; 16]);
@@ -64,6 +64,9 @@ fn open(path: &Path) -> Result<Archive, ArchiveError> {
 /// Writes the deletion record of a build.
 async fn delete(scene: &Scene, build: BuildId) {
     let partitions = scene.queue.stats_by_partition().await.expect("counted").len();
+    let mut settled = SettledCount::begin(&scene.kv, build.tag(), partitions).await.expect("counted");
+    let rows = keyspace::of_build(keyspace::ROW, build.tag());
+    bulk::each(&scene.kv, rows, |key, value| settled.add(key, value)).await.expect("counted");
     let record = DeletionRecord {
         format: FORMAT,
         build,
@@ -72,7 +75,7 @@ async fn delete(scene: &Scene, build: BuildId) {
         by: "ada".to_owned(),
         at_ms: UnixMs(1),
         totals: Totals::default(),
-        settled: count_settled(&scene.kv, build.tag(), partitions).await.expect("counted"),
+        settled: settled.by_partition(),
     };
     scene.kv.put(deleted_key(build).as_bytes(), &encode(&record)).await.expect("written");
 }

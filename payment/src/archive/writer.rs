@@ -25,7 +25,7 @@ use crate::bulk::PAIRS_PER_PAGE;
 use crate::deletion::{Totals, booked_key, journal_key_prefixes, record_prefixes};
 use crate::keyspace;
 use crate::payout::mandate::{Mandate, mandate_key};
-use crate::reconcile::{Report, Sources, Stage, count_settled};
+use crate::reconcile::{Report, SettledCount, Sources, Stage};
 
 /// The event to archive.
 pub struct Subject<'a> {
@@ -51,12 +51,12 @@ pub async fn write(
     let build = subject.report.build;
     let balances = Balances::read(kv, build).await?;
     let partitions = sources.queue.stats_by_partition().await?.len();
-    let settled = count_settled(kv, build.tag(), partitions).await?;
+    let mut settled = SettledCount::begin(kv, build.tag(), partitions).await?;
 
     let mut table = TableWriter::begin(sources.disk.draft(path)?)?;
     let mut copied = 0;
     let records = records(kv, build, subject.record).await?;
-    let content = walk(kv, build, records, |key, value| {
+    let content = walk(kv, build, records, Some(&mut settled), |key, value| {
         copied += 1;
         if copied % PAIRS_PER_PAGE as u64 == 0 {
             sources.progress.tell(Stage::Rows, copied, None);
@@ -90,7 +90,7 @@ pub async fn write(
             findings: subject.findings,
             has_backend: subject.has_backend,
             data_groups: kv.data_groups(),
-            settled,
+            settled: settled.by_partition(),
             balances: balances.digest,
             content,
             index: Digest::of(index),
@@ -125,7 +125,7 @@ pub async fn is_current(archive: &Archive, kv: &dyn Kv) -> Result<bool, ArchiveE
             compared.insert(key, archived);
         }
     }
-    let content = walk(kv, build, compared, |_, _| Ok(())).await?;
+    let content = walk(kv, build, compared, None, |_, _| Ok(())).await?;
     Ok(content == archive.summary().content)
 }
 
@@ -152,6 +152,7 @@ async fn walk(
     kv: &dyn Kv,
     build: BuildId,
     records: BTreeMap<Bytes, Bytes>,
+    mut settled: Option<&mut SettledCount>,
     mut see: impl FnMut(Vec<u8>, &[u8]) -> io::Result<()>,
 ) -> Result<Digest, ArchiveError> {
     let mut undigested = Vec::from(journal_key_prefixes(build));
@@ -169,6 +170,9 @@ async fn walk(
             let mut page = kv.scan(group, &prefix, None, PAIRS_PER_PAGE).await?;
             while let Some((last, _)) = page.last() {
                 for (key, value) in &page {
+                    if let Some(settled) = &mut settled {
+                        settled.add(key, value);
+                    }
                     let key = books_key(group, key);
                     digest(&mut hasher, &key, value);
                     see(key, value)?;

@@ -25,11 +25,12 @@ use super::purse::hold::{Hold, Review};
 use super::purse::{CREDITS_MAX, Credit, Purse, Release};
 use super::store::{self, StoreError};
 use crate::bulk::{COMMANDS_PER_WRITE, WRITES_IN_FLIGHT};
+use crate::cores;
 use crate::limits::{Limits, UserCounts, kind_of};
 use crate::row::Row;
 
-/// Purses that are signed before other tasks get their turn.
-const SIGNED_PER_TURN: usize = 64;
+/// Purses that each core signs before other tasks get their turn.
+const SIGNED_PER_TURN: usize = 256;
 
 /// Reason why nothing more was released. What was released stays so, and a retry is safe.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,6 +73,11 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    fn add(&mut self, addition: Addition) {
+        addition.rows.iter().for_each(|row| self.new.add(row.amount));
+        self.additions.push(addition);
+    }
+
     /// Stores the purses. Their rows must be credited by now. `KvError::Refused` means that another release
     /// changed a purse meanwhile: prepare again.
     pub async fn commit(self, kv: &dyn Kv) -> Result<Tally, KvError> {
@@ -153,13 +159,17 @@ impl Releaser {
         }
         let ids: Vec<PurseId> = by_user.keys().map(|login| PurseId::of(self.build, login)).collect();
         let purses = store::purses(kv, &ids).await?;
-        for (turn, (rows, purse)) in by_user.into_values().zip(purses).enumerate() {
-            if let Err(obstacle) = self.extend(purse, rows, &mut prepared) {
-                prepared.obstacles.push(*obstacle);
+        let mut users = by_user.into_values().zip(purses);
+        while users.len() > 0 {
+            let turn = users.by_ref().take(SIGNED_PER_TURN * cores::count()).collect();
+            for extended in cores::map(turn, |(rows, purse)| self.extend(purse, rows)) {
+                match extended {
+                    Ok(Some(addition)) => prepared.add(addition),
+                    Ok(None) => {}
+                    Err(obstacle) => prepared.obstacles.push(*obstacle),
+                }
             }
-            if turn % SIGNED_PER_TURN == SIGNED_PER_TURN - 1 {
-                tokio::task::yield_now().await;
-            }
+            tokio::task::yield_now().await;
         }
         let wanted = prepared.new.fen;
         if !wanted.is_zero() {
@@ -176,20 +186,15 @@ impl Releaser {
         Ok(prepared)
     }
 
-    /// Signs one user's purse with those of the rows that it lacks.
-    fn extend(
-        &self,
-        purse: Option<Purse>,
-        mut rows: Vec<&Row>,
-        prepared: &mut Prepared,
-    ) -> Result<(), Box<Obstacle>> {
+    /// Signs one user's purse with those of the rows that it lacks. Returns `None` if it has them all.
+    fn extend(&self, purse: Option<Purse>, mut rows: Vec<&Row>) -> Result<Option<Addition>, Box<Obstacle>> {
         let user = rows.first().expect("users come from rows").owner();
         let known = purse.map(|purse| purse.release);
         let mut credits = known.as_ref().map(|known| known.credits.clone()).unwrap_or_default();
         let mut packets: BTreeSet<PacketId> = credits.iter().map(|credit| credit.packet).collect();
         rows.retain(|row| packets.insert(row.packet));
         if rows.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         if known.is_some_and(|known| !known.is_signed_by(&self.key.verifying_key())) {
             return Err(Obstacle::NotSigned(user).into());
@@ -204,10 +209,8 @@ impl Releaser {
             return Err(Obstacle::TooMany(user).into());
         }
         self.check_limits(user, &credits)?;
-        rows.iter().for_each(|row| prepared.new.add(row.amount));
         let release = Release::sign(self.build, user.login(), credits, &self.key);
-        prepared.additions.push(Addition { release, rows: rows.into_iter().cloned().collect() });
-        Ok(())
+        Ok(Some(Addition { release, rows: rows.into_iter().cloned().collect() }))
     }
 
     fn check_limits(&self, user: User, credits: &[Credit]) -> Result<(), Box<Obstacle>> {

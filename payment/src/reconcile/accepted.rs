@@ -158,22 +158,38 @@ impl Settled {
     }
 }
 
-/// Counts the rows and evidence of one build in each partition of the queue, as reconcile does.
-pub async fn count_settled(kv: &dyn Kv, tag: BuildTag, partitions: usize) -> Result<Vec<u64>, KvError> {
-    let mut settled = Settled::new(kv, tag, partitions).await?;
-    each(kv, keyspace::of_build(keyspace::REJECTED, tag), |key, value| {
-        if let Some((packet, user)) = keyspace::parse_rejected(key) {
-            settled.count_evidence(packet, user, value);
+/// A count of one build's rows and evidence in each partition of the queue, as reconcile makes it.
+pub struct SettledCount {
+    settled: Settled,
+    rows_prefix: Vec<u8>,
+}
+
+impl SettledCount {
+    /// Counts the evidence. The caller feeds in the rows, which it reads anyway.
+    pub async fn begin(kv: &dyn Kv, tag: BuildTag, partitions: usize) -> Result<SettledCount, KvError> {
+        let mut settled = Settled::new(kv, tag, partitions).await?;
+        each(kv, keyspace::of_build(keyspace::REJECTED, tag), |key, value| {
+            if let Some((packet, user)) = keyspace::parse_rejected(key) {
+                settled.count_evidence(packet, user, value);
+            }
+        })
+        .await?;
+        Ok(SettledCount { settled, rows_prefix: keyspace::of_build(keyspace::ROW, tag) })
+    }
+
+    /// Counts a pair of the books if it is one of the build's rows.
+    pub fn add(&mut self, key: &[u8], value: &[u8]) {
+        if key.starts_with(&self.rows_prefix)
+            && let Ok(row) = read_row(key, value)
+            && let Some(partition) = self.settled.partition_of_row(&row)
+        {
+            self.settled.counts[partition] += 1;
         }
-    })
-    .await?;
-    each(kv, keyspace::of_build(keyspace::ROW, tag), |key, value| {
-        if let Some(partition) = read_row(key, value).ok().and_then(|row| settled.partition_of_row(&row)) {
-            settled.counts[partition] += 1;
-        }
-    })
-    .await?;
-    Ok(settled.counts)
+    }
+
+    pub fn by_partition(self) -> Vec<u64> {
+        self.settled.counts
+    }
 }
 
 /// Returns a digest of the opening that left a row, whatever state the row is in.

@@ -401,7 +401,7 @@ mod tests {
         let test = TestBuild::new();
         let plan =
             super::super::plan::PlanFiles::open(std::sync::Arc::new(world::disk::RealDisk), test.dir.path());
-        let slice = plan.expect("a plan").load(0).await;
+        let slice = plan.expect("a plan").load_from(0).await.remove(0);
         let row = Row::of(&test.opening(1, 1), RowState::Rejected(Reason::KeyUnlisted));
         let mut auditor = Auditor::new(&test.manifest, UnixMs(1));
         for _ in 0..=SUSPICIOUS_MAX {

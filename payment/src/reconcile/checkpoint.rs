@@ -24,8 +24,8 @@ use super::spill::{Folder, Run, RunEntry, Sorter, SpillError};
 use crate::bulk::each;
 use crate::{keyspace, names};
 
-/// Format of a checkpoint and of its runs.
-pub const FORMAT: u32 = 1;
+/// Format of a checkpoint and of its runs. Format 1 has uncompressed runs; its rows are simply read again.
+pub const FORMAT: u32 = 2;
 const SUFFIX: &str = ".checkpoint";
 
 /// A digest of everything that changes when a row is written or finished.

@@ -23,6 +23,7 @@ use ticket::user::NameKey;
 use world::disk::Disk;
 
 use super::{Sizes, Sources};
+use crate::cores;
 use crate::keyspace::BuildTag;
 use crate::row::Row;
 
@@ -88,7 +89,15 @@ impl PlanFiles {
         self.starts[1..].partition_point(|start| self.manifest.files[*start].entry.no <= file) as u64
     }
 
-    pub async fn load(&self, number: u64) -> PlanSlice {
+    /// Loads the slices from number `first` on, one on each core.
+    pub async fn load_from(&self, first: u64) -> Vec<PlanSlice> {
+        let numbers = (first..self.slice_count()).take(cores::count()).collect();
+        let slices = cores::map(numbers, |number| self.read(number));
+        tokio::task::yield_now().await;
+        slices
+    }
+
+    fn read(&self, number: u64) -> PlanSlice {
         let files = &self.manifest.files;
         let start = self.starts[number as usize];
         let end = self.starts.get(number as usize + 1).copied().unwrap_or(files.len());
@@ -112,14 +121,13 @@ impl PlanFiles {
                 slice.faults.push((file.entry.no, fault));
             }
         }
-        tokio::task::yield_now().await;
         slice
     }
 
     /// Checks all files, and describes the first that differs from the manifest.
     pub async fn first_fault(&self) -> Option<String> {
-        for number in 0..self.slice_count() {
-            if let Some(fault) = self.load(number).await.first_fault() {
+        for first in (0..self.slice_count()).step_by(cores::count()) {
+            if let Some(fault) = self.load_from(first).await.iter().find_map(PlanSlice::first_fault) {
                 return Some(fault);
             }
         }

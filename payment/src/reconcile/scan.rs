@@ -7,7 +7,13 @@
 //! ```
 //! Invariant: every row is counted once, and sorted at most once, wherever the scan was interrupted.
 
-use futures_util::future::try_join_all;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt, MaybeDone, maybe_done, poll_immediate};
+use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
 
 use super::accepted::Settled;
@@ -21,8 +27,8 @@ use crate::bulk::PAIRS_PER_PAGE;
 use crate::keyspace;
 use crate::row::Row;
 
-/// Groups that are asked for a page at the same time.
-const GROUPS_AT_ONCE: usize = 4;
+/// Groups that read a page at the same time.
+const GROUPS_AT_ONCE: usize = 16;
 /// Sort key of the rows that belong to no slice: unreadable ones, and those of builds that were never funded.
 const ODD: u64 = 0;
 
@@ -106,6 +112,38 @@ fn key_of_slice(number: u64) -> u64 {
     ODD + 1 + number
 }
 
+type Page = Vec<(Bytes, Bytes)>;
+
+/// A request for the next page of a group's rows.
+struct PageRequest<'a> {
+    group: u32,
+    answer: MaybeDone<BoxFuture<'a, Result<Page, KvError>>>,
+}
+
+impl<'a> PageRequest<'a> {
+    async fn send(kv: &'a dyn Kv, group: u32, after: Option<Vec<u8>>) -> PageRequest<'a> {
+        let scan = async move { kv.scan(group, keyspace::ROW, after.as_deref(), PAIRS_PER_PAGE).await };
+        let mut answer = maybe_done(scan.boxed());
+        // A request leaves when it is first polled. `answer` keeps the result.
+        let _ = poll_immediate(&mut answer).await;
+        PageRequest { group, answer }
+    }
+}
+
+/// Waits for the oldest request, and drives the others meanwhile. Returns `None` if there is none.
+async fn next_page(asked: &mut VecDeque<PageRequest<'_>>) -> Result<Option<(u32, Page)>, KvError> {
+    let Some(mut oldest) = asked.pop_front() else { return Ok(None) };
+    poll_fn(|context| {
+        for request in asked.iter_mut() {
+            let _ = request.answer.poll_unpin(context);
+        }
+        oldest.answer.poll_unpin(context)
+    })
+    .await;
+    let page = Pin::new(&mut oldest.answer).take_output().expect("it has completed")?;
+    Ok(Some((oldest.group, page)))
+}
+
 /// Reads the rows that no checkpoint has, and adds the counts of all rows to `settled`.
 pub(super) async fn read(
     sources: &Sources,
@@ -125,23 +163,27 @@ pub(super) async fn read(
     });
     let own_prefix = keyspace::of_build(keyspace::ROW, plan.manifest.build.tag());
     let mut scan = Scan { plan, settled, own_prefix, position, sorter: Sorter::kept(sources, runs) };
+    let mut unasked: VecDeque<u32> = scan.position.unfinished().into();
+    let mut asked = VecDeque::new();
     loop {
-        let mut groups = scan.position.unfinished();
-        groups.truncate(GROUPS_AT_ONCE);
-        if groups.is_empty() {
-            break;
+        while asked.len() < GROUPS_AT_ONCE
+            && let Some(group) = unasked.pop_front()
+        {
+            let after = scan.position.groups[group as usize].last_key.clone();
+            asked.push_back(PageRequest::send(kv, group, after).await);
         }
-        let after = |group: u32| scan.position.groups[group as usize].last_key.as_deref();
-        let pages = groups.iter().map(|group| kv.scan(*group, keyspace::ROW, after(*group), PAIRS_PER_PAGE));
-        let pages = try_join_all(pages).await?;
-        for (group, page) in groups.into_iter().zip(pages) {
-            page.iter().try_for_each(|(key, value)| scan.add(group, key, value))?;
-            let position = &mut scan.position.groups[group as usize];
-            position.last_key = page.last().map(|(key, _)| key.to_vec());
-            position.is_done = page.is_empty();
-            if scan.sorter.is_full() {
-                checkpoints.save(&mut scan.sorter, &scan.position)?;
-            }
+        let Some((group, page)) = next_page(&mut asked).await? else { break };
+        let last_key = page.last().map(|(key, _)| key.to_vec());
+        // The group reads on while this page is sorted.
+        if last_key.is_some() {
+            asked.push_back(PageRequest::send(kv, group, last_key.clone()).await);
+        }
+        page.iter().try_for_each(|(key, value)| scan.add(group, key, value))?;
+        let position = &mut scan.position.groups[group as usize];
+        position.last_key = last_key;
+        position.is_done = page.is_empty();
+        if scan.sorter.is_full() {
+            checkpoints.save(&mut scan.sorter, &scan.position)?;
         }
         sources.progress.tell(Stage::Rows, scan.position.rows(), Some(expected));
     }

@@ -7,6 +7,8 @@
 //! Invariant: each chunk of a journal is read and verified once, however many slices there are. A slice gets
 //! its issues in the order of the chunks.
 
+use std::collections::VecDeque;
+
 use ticket::id::{FileNo, PacketId, UserId};
 use ticket::journal::JournalEntry;
 use ticket::user::NameKey;
@@ -27,6 +29,8 @@ pub(super) struct Slices<'a> {
     plan: &'a PlanFiles,
     name_key: Option<NameKey>,
     issues: Sorted,
+    /// Slices that were loaded beside an earlier one.
+    ahead: VecDeque<PlanSlice>,
 }
 
 impl<'a> Slices<'a> {
@@ -50,12 +54,16 @@ impl<'a> Slices<'a> {
             sources.progress.tell(Stage::Journals, done, Some(chunks.len() as u64));
             tokio::task::coop::consume_budget().await;
         }
-        Ok(Slices { plan, name_key: journals.name_key(), issues: sorter.finish()? })
+        Ok(Slices { plan, name_key: journals.name_key(), issues: sorter.finish()?, ahead: VecDeque::new() })
     }
 
     /// Loads a slice with the users that the journals name. Numbers must increase from call to call.
     pub async fn load(&mut self, number: u64) -> Result<PlanSlice, SpillError> {
-        let mut slice = self.plan.load(number).await;
+        self.ahead.retain(|slice| slice.number >= number);
+        if self.ahead.is_empty() {
+            self.ahead = self.plan.load_from(number).await.into();
+        }
+        let mut slice = self.ahead.pop_front().expect("the plan has a slice of this number");
         slice.name_key = self.name_key;
         while let Some(record) = self.issues.next_of(number)? {
             let (issues, _) = record.as_chunks();

@@ -34,8 +34,8 @@ static NAMED: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot use the temporary file {}: {source}; the build directory must be writable, and have 250 bytes \
-     free for each opened packet",
+    "cannot use the temporary file {}: {source}; the build directory must be writable, and have the free \
+     space that docs/reference/limits.md names",
     path.display()
 )]
 pub struct SpillError {

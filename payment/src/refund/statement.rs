@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use kvsvr::api::Kv;
 use serde::{Deserialize, Serialize};
+use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
 use ticket::money::{PacketTally, Tally, yuan};
 
@@ -100,9 +101,7 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
         let line = sponsors.entry(sponsor_id).or_insert(fresh);
         line.shares = line.shares.plus(shares);
     }
-    if let Some(batch) = released.keys().next() {
-        return guard(format!("purses hold packets of batch {batch}, which the plan lacks; {COMPARE}"));
-    }
+    check_none_is_foreign(&released)?;
     let sponsors: Vec<SponsorShares> = sponsors.into_values().collect();
     let total = sponsors.iter().fold(Shares::default(), |sum, line| sum.plus(line.shares));
     assert!(total.add_up(), "the sponsors' money does not add up: {total:?}");
@@ -114,6 +113,30 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
         total,
         amendments: AmendmentSummary::all(manifest),
     })
+}
+
+/// Makes a statement's checks of the purses against what a reconcile has found credited, and so reads no rows.
+pub async fn check_purses(
+    kv: &dyn Kv,
+    manifest: &Manifest,
+    credited: &BTreeMap<BatchId, Tally>,
+) -> Result<(), RefundError> {
+    let mut released = payouts::by_batch(kv, manifest.build).await.map_err(unreadable_purse)?;
+    for batch in &manifest.batches {
+        let sums = released.remove(&batch.batch).unwrap_or_default();
+        divide_credits(batch, credited.get(&batch.batch).copied().unwrap_or_default(), sums)?;
+    }
+    check_none_is_foreign(&released)
+}
+
+/// Fails if purses hold anything beside the plan's batches, which the caller has taken out.
+fn check_none_is_foreign(left: &BTreeMap<BatchId, Sums>) -> Result<(), RefundError> {
+    match left.keys().next() {
+        Some(batch) => {
+            guard(format!("purses hold packets of batch {batch}, which the plan lacks; {COMPARE}"))
+        }
+        None => Ok(()),
+    }
 }
 
 fn unreadable_purse(error: StoreError) -> RefundError {

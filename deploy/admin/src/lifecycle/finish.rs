@@ -176,9 +176,11 @@ impl<'a> Procedure<'a> {
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
                 return Ok(FinishOutcome::Waiting(wait));
             }
-            if !self.money.is_refunded().await? || self.treasury().cash_book().await?.lacks_refund() {
+            let refunds =
+                !self.money.is_refunded().await? || self.treasury().cash_book().await?.lacks_refund();
+            if refunds {
                 self.step("refunding the sponsors");
-                Box::pin(self.money.refund_and_record(self.connected)).await?;
+                Box::pin(self.money.refund_recorded(self.connected)).await?;
             }
             Box::pin(self.end_grants(options.patience.min(FOLLOWER_ENDS_WITHIN))).await?;
             self.step("checking the final books");
@@ -186,8 +188,12 @@ impl<'a> Procedure<'a> {
             if let Err(objection) = gate::check(&report, &options.accept) {
                 return Ok(FinishOutcome::Stopped { report, objection });
             }
+            if refunds {
+                Box::pin(self.money.check_purses(&report)).await?;
+            }
             self.step("writing the archive");
-            let archive = archive::write(self.money, self.connected, &options.archive).await?;
+            let archive =
+                archive::write_reconciled(self.money, self.connected, &options.archive, &report).await?;
             Ok(FinishOutcome::Archived { report, archive })
         })
     }

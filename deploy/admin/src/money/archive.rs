@@ -149,17 +149,30 @@ pub fn write<'a>(
     path: &'a Path,
 ) -> BoxFuture<'a, Result<Arc<Archive>>> {
     Box::pin(async move {
+        check_write(money, path).await?;
+        let report = money.reconcile(connected).await?;
+        write_reconciled(money, connected, path, &report).await
+    })
+}
+
+/// Does the same with the report of a reconcile that the caller has just made, after the refund.
+pub(crate) fn write_reconciled<'a>(
+    money: &'a Money,
+    connected: &'a Connected,
+    path: &'a Path,
+    report: &'a Report,
+) -> BoxFuture<'a, Result<Arc<Archive>>> {
+    Box::pin(async move {
         let sources = money.sources();
         let build = &money.build;
         let (key, record) = prepare(money, path).await?;
-        let report = money.reconcile(connected).await?;
         let configured = Way::of(connected.cluster.payout.as_ref().map(|settings| settings.backend));
         let way = Treasury::with(money.clone(), build).way().await?.unwrap_or(configured);
         let subject = Subject {
             record: record.as_ref(),
             manifest: build.digest,
-            findings: gate::kinds_found(&report).iter().map(ToString::to_string).collect(),
-            report: &report,
+            findings: gate::kinds_found(report).iter().map(ToString::to_string).collect(),
+            report,
             has_backend: way != Way::ByHand,
         };
         archive::write(sources, subject, &key, path).await.map_err(|error| about(path, error))?;

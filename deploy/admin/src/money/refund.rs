@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use kvsvr::api::KvError;
+use payment::archive::balances::Balances;
 use payment::open::STALE_MS_MAX;
-use payment::reconcile::{Sources, forestalled};
+use payment::reconcile::{Report, Sources, forestalled};
 use payment::refund::{self, Outlook, RefundError, Statement};
 use ticket::control::{EventRecord, EventState};
 use ticket::money::Fen;
@@ -53,6 +54,12 @@ impl Money {
     /// Returns each sponsor's totals. `Refused` if the books are inconsistent.
     pub async fn statement(&self) -> Result<Statement> {
         refund::statement(&*self.sources.kv, self.manifest()).await.map_err(refund_error)
+    }
+
+    /// Checks that no batch has released more than a report of the refunded books has found credited.
+    pub(crate) async fn check_purses(&self, report: &Report) -> Result<()> {
+        let credited = report.batches.iter().map(|line| (line.batch, line.credited)).collect();
+        refund::check_purses(&*self.sources.kv, self.manifest(), &credited).await.map_err(refund_error)
     }
 
     /// Returns true if every batch has been refunded.
@@ -115,14 +122,21 @@ impl Money {
         refunded.map(Fen::get).map_err(refund_error)
     }
 
-    /// Does the same, and records the outcome in the journal.
+    /// Does the same, records the outcome in the journal, and reads the sponsors' statement.
     pub async fn refund_and_record(&self, connected: &Connected) -> Result<RefundOutcome> {
         let was_refunded = self.is_refunded().await?;
+        let refunded_fen = self.refund_recorded(connected).await?;
+        Ok(RefundOutcome { refunded_fen, was_refunded, statement: self.statement().await? })
+    }
+
+    /// Does the same without the statement, which takes a pass over the rows.
+    pub(crate) async fn refund_recorded(&self, connected: &Connected) -> Result<u64> {
+        let was_refunded = self.is_refunded().await?;
         let refunded = self.refund(connected).await;
-        let statement = self.statement().await;
+        let balances = Balances::read(&*self.sources.kv, self.manifest().build).await;
         let mut changes = Vec::new();
-        if let (Ok(refunded_fen), Ok(statement)) = (&refunded, &statement) {
-            let after = statement.total.refunded.fen.get();
+        if let (Ok(refunded_fen), Ok(balances)) = (&refunded, &balances) {
+            let after = balances.refunded.get();
             let before = if was_refunded { after } else { after.saturating_sub(*refunded_fen) };
             changes.push(balance_change("refunded", before, after));
         }
@@ -132,7 +146,7 @@ impl Money {
         if !moved_nothing {
             self.record_outcome(connected, MoneyStep::Refunded(End::of(&refunded, changes))).await;
         }
-        Ok(RefundOutcome { refunded_fen: refunded?, was_refunded, statement: statement? })
+        refunded
     }
 }
 

@@ -21,6 +21,7 @@ use admin::money::deletion::Clearance;
 use admin::money::release::delay;
 use admin::watch::follower_key;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use kvsvr::api::Kv;
 use kvsvr::server::KvServer;
 use parking_lot::Mutex;
@@ -124,9 +125,9 @@ impl Janitor {
         for answer in kv.execute(commands, Some(&deleted_key(build))).await {
             answer?;
         }
-        for partition in 0..stores.queue.partitions() {
-            forget_routes(&stores.queue, partition, build).await?;
-        }
+        // Each partition applies in a task of its own, one page at a time.
+        let partitions = 0..stores.queue.partitions();
+        try_join_all(partitions.map(|partition| forget_routes(&stores.queue, partition, build))).await?;
         // The claims may not fit one answer, so those of the known files go first.
         for prefix in [
             claim_pages_of(&stores.files, build),

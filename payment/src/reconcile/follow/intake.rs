@@ -13,6 +13,7 @@ use super::Follower;
 use super::lookups::Lookup;
 use super::marks::Spot;
 use super::outcome::{FollowError, Stop};
+use crate::cores;
 use crate::reconcile::journals::trusted_issuers;
 use crate::reconcile::report::Finding;
 
@@ -33,10 +34,11 @@ impl Follower {
         }
         let mut chunks = Vec::new();
         let mut entries = 0;
-        for name in names {
-            let chunk = self.read_chunk(name);
-            entries += chunk.as_ref().map_or(0, Vec::len);
-            chunks.push((name, chunk));
+        for some in names.chunks(cores::count()) {
+            for (name, chunk) in cores::map(some.to_vec(), |name| (name, self.read_chunk(name))) {
+                entries += chunk.as_ref().map_or(0, Vec::len);
+                chunks.push((name, chunk));
+            }
             if ENTRIES_PER_ROUND <= entries {
                 break;
             }

@@ -5,7 +5,6 @@
 //!
 //! Invariant: claims are never cached, so they are newer than the chunks and rows that they judge.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,11 +19,11 @@ use ticket::limits::CHUNK_RECORDS;
 use ticket::manifest::{FileEntry, Manifest};
 use ticket::open::Packet;
 use ticket::record::Position;
-use world::blocking::off_the_scheduler;
 use world::disk::Disk;
 
 use super::marks::Spot;
 use super::outcome::{FollowError, Stop};
+use crate::cores;
 use crate::reconcile::plan::PlanFiles;
 use crate::reconcile::report::Finding;
 
@@ -51,29 +50,37 @@ impl Records {
     pub fn packets(&mut self, spots: impl Iterator<Item = Spot>) -> Result<BTreeMap<Spot, Packet>, Stop> {
         let mut spots: Vec<Spot> = spots.filter(|spot| is_planned(self.manifest(), *spot)).collect();
         spots.sort_unstable();
+        self.check_files(spots.iter().map(|spot| spot.file).collect())?;
         let block_of = |spot: &Spot| (spot.file, spot.index / CHUNK_RECORDS);
-        let mut packets = BTreeMap::new();
-        off_the_scheduler(|| {
-            for block in spots.chunk_by(|one, other| block_of(one) == block_of(other)) {
-                let damaged = |reason| Stop::Finding(Finding::File { file: block[0].file.0, reason });
-                packets.extend(block.iter().copied().zip(self.decrypt(block).map_err(damaged)?));
-            }
-            Ok(packets)
-        })
+        let blocks: Vec<&[Spot]> = spots.chunk_by(|one, other| block_of(one) == block_of(other)).collect();
+        let mut packets = Vec::with_capacity(spots.len());
+        for block in
+            cores::map(blocks, |block| self.decrypt(block).map_err(|why| damaged(block[0].file, why)))
+        {
+            packets.extend(block?);
+        }
+        Ok(spots.into_iter().zip(packets).collect())
     }
 
-    /// Decrypts records of one file, which are in order.
-    fn decrypt(&mut self, spots: &[Spot]) -> Result<Vec<Packet>, String> {
+    /// Verifies those of these files that it has not used before.
+    fn check_files(&mut self, files: BTreeSet<FileNo>) -> Result<(), Stop> {
+        let new: Vec<FileNo> = files.into_iter().filter(|file| !self.checked.contains_key(file)).collect();
+        let checked = cores::map(new, |file| {
+            let entry = entry(self.manifest(), file).expect("the plan has these records");
+            (file, CheckedFile::check(&*self.disk, &entry.path_in(&self.dir), entry))
+        });
+        for (file, checked) in checked {
+            self.checked.insert(file, checked.map_err(|error| damaged(file, error.to_string()))?);
+        }
+        Ok(())
+    }
+
+    /// Decrypts records of one checked file, which are in order.
+    fn decrypt(&self, spots: &[Spot]) -> Result<Vec<Packet>, String> {
         let first = spots[0];
         let last = spots[spots.len() - 1];
-        let entry = entry(&self.plan.manifest, first.file).expect("the plan has these records");
-        let file = match self.checked.entry(entry.no) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let checked = CheckedFile::check(&*self.disk, &entry.path_in(&self.dir), entry);
-                new.insert(checked.map_err(|error| error.to_string())?)
-            }
-        };
+        let entry = entry(self.manifest(), first.file).expect("the plan has these records");
+        let file = &self.checked[&entry.no];
         let range = file.read(&*self.disk, first.index..last.index + 1).map_err(|error| error.to_string())?;
         let open = |&Spot { file, index }: &Spot| {
             let record = range.record(index).expect("the range spans these records");
@@ -106,6 +113,10 @@ impl Records {
         }
         Ok(found)
     }
+}
+
+fn damaged(file: FileNo, reason: String) -> Stop {
+    Stop::Finding(Finding::File { file: file.0, reason })
 }
 
 fn is_planned(manifest: &Manifest, Spot { file, index }: Spot) -> bool {

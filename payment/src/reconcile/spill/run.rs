@@ -1,8 +1,9 @@
 //! A run: a file of records in the order of their keys.
 //!
 //! ```text
-//!   block    length u32 | check 16 | records    the check is BLAKE3 of the file's name, the block's offset
-//!   record   key u64 | length u32 | body        and the records
+//!   block    length u32 | check 16 | packed     the check is BLAKE3 of the file's name, the block's offset
+//!   packed   its records, compressed with LZ4   and `packed`
+//!   record   key u64 | length u32 | body
 //! ```
 //! Numbers are big-endian. A run has no format number, because only a checkpoint leads to it.
 //!
@@ -106,13 +107,12 @@ impl Run {
             return Err(damaged());
         }
         let start = offset + BLOCK_HEAD_LEN as u64;
-        records.clear();
-        records.reserve_exact(length);
-        records.resize(length, 0);
-        self.file.read_exact_at(records, start)?;
-        if check(&self.entry.name, offset, records) != expected {
+        let mut packed = vec![0; length];
+        self.file.read_exact_at(&mut packed, start)?;
+        if check(&self.entry.name, offset, &packed) != expected {
             return Err(damaged());
         }
+        *records = lz4_flex::decompress_size_prepended(&packed).map_err(|_| damaged())?;
         Ok(start + length as u64)
     }
 }
@@ -121,7 +121,7 @@ pub(super) struct Writer<'a> {
     folder: &'a Folder,
     draft: Box<dyn Draft>,
     entry: RunEntry,
-    /// Room for the head, and the records of the current block.
+    /// The records of the current block.
     block: Vec<u8>,
 }
 
@@ -131,30 +131,25 @@ impl<'a> Writer<'a> {
         let made = folder.disk.create_dir_all(&folder.path);
         let draft = made.and_then(|()| folder.disk.draft(&folder.path.join(&name)));
         let draft = draft.map_err(|error| folder.error(&name, error))?;
-        Ok(Writer {
-            folder,
-            draft,
-            entry: RunEntry { name, bytes: 0, level },
-            block: vec![0; BLOCK_HEAD_LEN],
-        })
+        Ok(Writer { folder, draft, entry: RunEntry { name, bytes: 0, level }, block: Vec::new() })
     }
 
     pub fn push(&mut self, key: u64, body: &[u8]) -> Result<(), SpillError> {
         append_record(&mut self.block, key, &[body]);
-        if self.block.len() < BLOCK_HEAD_LEN + BLOCK_BYTES { Ok(()) } else { self.end_block() }
+        if self.block.len() < BLOCK_BYTES { Ok(()) } else { self.end_block() }
     }
 
     fn end_block(&mut self) -> Result<(), SpillError> {
-        let (head, records) = self.block.split_at_mut(BLOCK_HEAD_LEN);
-        if records.is_empty() {
+        if self.block.is_empty() {
             return Ok(());
         }
-        let length = u32::try_from(records.len()).expect("a block is bounded");
-        head[..LENGTH_LEN].copy_from_slice(&length.to_be_bytes());
-        head[LENGTH_LEN..].copy_from_slice(&check(&self.entry.name, self.entry.bytes, records));
-        self.draft.append(&self.block).map_err(|error| self.folder.error(&self.entry.name, error))?;
-        self.entry.bytes += self.block.len() as u64;
-        self.block.truncate(BLOCK_HEAD_LEN);
+        let packed = lz4_flex::compress_prepend_size(&self.block);
+        let length = u32::try_from(packed.len()).expect("a block is bounded");
+        let check = check(&self.entry.name, self.entry.bytes, &packed);
+        let stored = [&length.to_be_bytes()[..], &check, &packed].concat();
+        self.draft.append(&stored).map_err(|error| self.folder.error(&self.entry.name, error))?;
+        self.entry.bytes += stored.len() as u64;
+        self.block.clear();
         Ok(())
     }
 

@@ -165,6 +165,23 @@ async fn a_checkpoint_is_not_used_if_any_of_its_files_is_changed_or_missing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_checkpoint_of_format_1_the_rows_are_read_again() {
+    let scene = troubled().await;
+    let expected = scene.report().await;
+    interrupt(&scene).await;
+    let path = spilled(&scene).into_iter().find(|path| path.extension().is_some_and(|it| it == "checkpoint"));
+    let path = path.expect("a checkpoint");
+    let json =
+        String::from_utf8(std::fs::read(&path).expect("a file").split_off(blake3::OUT_LEN)).expect("JSON");
+    let old = json.replacen(r#""format":2"#, r#""format":1"#, 1);
+    std::fs::write(&path, [blake3::hash(old.as_bytes()).as_bytes(), old.as_bytes()].concat())
+        .expect("written");
+    let (sources, watched) = tiny(&scene, Injector::default());
+    assert_eq!(report_of(&sources).await, expected);
+    assert_eq!(watched.rows.lock().len(), scene.kv.all(keyspace::ROW).len());
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_runs_in_one_build_directory_give_the_same_report_however_they_overlap() {
     let scene = troubled().await;
     let expected = scene.report().await;

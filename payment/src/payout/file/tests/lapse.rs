@@ -98,3 +98,15 @@ async fn purses_that_hold_more_than_was_credited_give_no_statement() {
     let error = statement(&released.scene).await.expect_err("refused").to_string();
     assert!(error.contains("batch 1 has released 10.04 yuan, but credited only 10.03 yuan"), "{error}");
 }
+
+#[tokio::test]
+async fn the_purses_are_checked_against_a_report_as_against_the_rows() {
+    let released = after_deadline().await;
+    let scene = &released.scene;
+    let credited = scene.report().await.batches.iter().map(|line| (line.batch, line.credited)).collect();
+    let check = async || crate::refund::check_purses(&scene.kv, &scene.test.manifest, &credited).await;
+    check().await.expect("they agree");
+    released.forge(2, |purse| purse.release.credits[0].amount = Fen::new(4)).await;
+    let error = check().await.expect_err("refused").to_string();
+    assert!(error.contains("batch 1 has released 10.04 yuan"), "{error}");
+}
