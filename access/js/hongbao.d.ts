@@ -198,6 +198,10 @@ export class Client {
   open(onRetry?: OnRetry): Promise<OpenedPacket>;
   /** Lists opened packets, newest first. If the node holds an unopened one, it sets `state.ticket`. */
   packets(query?: { after?: string; events?: 'all' }): Promise<PacketList>;
+  /** Returns those of up to 20 opened packets that are settled. Use it after an open: it costs far less than a list. */
+  look(ids: string[]): Promise<ListedPacket[]>;
+  /** Opens a connection and checks the session. The node asks no other. */
+  connect(): Promise<void>;
   payout(): Promise<Payout>;
   /** Asks for the payment. It makes no WeChat bill unless `wechat` can confirm it. After `slow`, call it again later. */
   withdraw(wechat?: WeChat, onRetry?: OnRetry): Promise<Dialogue | 'requested' | 'cannot_confirm' | 'slow'>;
@@ -209,7 +213,7 @@ export class Client {
 export function fetchRequest(request: HttpRequest): Promise<HttpResponse | null>;
 /** Returns what the event is doing at `now`. */
 export function phaseAt(event: PublicEvent, now: number): Phase;
-/** Picks a random moment before a slot's start. Make a call then, so that the crowd's handshakes are spread out. */
+/** Picks a random moment before a slot's start. Call `connect` then, so that the crowd's handshakes are spread out. */
 export function connectAt(start: number): number;
 /** Returns the priority of a call, or its class's highest if the user's group is unknown. */
 export function priority(path: string, token: string, now: number): number;

@@ -150,6 +150,17 @@ export class Client {
     return json;
   }
 
+  /** @type {Api.Client['look']} */
+  async look(ids) {
+    /** @type {Api.PacketList} Nodes up to version 0.3.0 answer with a list. */
+    const list = (await this.askEach(`v1/packets?ids=${ids.map(encodeURIComponent).join()}`)).json;
+    return list.packets.filter((packet) => ids.includes(packet.packet_id));
+  }
+
+  async connect() {
+    await this.look([]);
+  }
+
   payout() {
     return this.tellPayout(this.askEach(PAYOUT));
   }

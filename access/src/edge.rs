@@ -4,8 +4,8 @@
 //! Invariants: a call without a valid session token reaches neither the issuer nor the opener. A refusal
 //! reveals only its code; details go to the log and the counters. An address that sends bad tokens, directly
 //! or through a proxy, costs at most 1% of a processor and delays no known session. Revoking a session or
-//! retiring its key also invalidates cached checks. At most `opens_max` opens and, separately, [`LISTS_MAX`]
-//! lists and calls about payouts are in flight.
+//! retiring its key also invalidates cached checks. At most `opens_max` opens are in flight, and the calls
+//! that only read have limits of their own (`reads`).
 
 mod admission;
 mod event;
@@ -14,6 +14,7 @@ mod grpc;
 mod packets;
 mod page;
 mod payout;
+mod reads;
 mod resources;
 mod routes;
 mod sessions;
@@ -52,6 +53,7 @@ use world::{Clock, UnixMs};
 
 pub use self::fast_path::{fast_path, plain_length};
 pub use self::page::preview;
+pub use self::reads::{LISTS_MAX, LOOKS_MAX};
 pub use self::routes::router;
 use crate::deployed::SharedKey;
 use crate::key_sets::SharedKeySets;
@@ -60,6 +62,7 @@ use crate::opener::{OpenRefusal as Refusal, OpenedPacket, Opener, PacketList};
 use crate::status::StatusSnapshot;
 
 use admission::{Admission, keep_level};
+use reads::{Cost, Reads};
 use sessions::{Sessions, refusal_of};
 
 /// Maximum number of verified sessions in the cache.
@@ -71,10 +74,6 @@ const BAD_TOKENS_MAX: u32 = 1_000;
 /// Time after which the address may send one more. Rejecting a token takes about 0.1 ms.
 const BAD_TOKEN_EVERY: Duration = Duration::from_millis(10);
 pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
-/// Maximum number of packet lists and calls about payouts that an edge serves at once.
-pub const LISTS_MAX: usize = 128;
-/// Number of locks that serialize each user's lists, so that one user cannot take all permits.
-const LIST_TURNS: u64 = 4_096;
 
 pub(crate) const UNAUTHORIZED: Refusal = never("unauthorized", "A valid session token is needed.");
 const TOKEN_EXPIRED: Refusal = never("token_expired", "The session token has expired: log in again.");
@@ -233,8 +232,7 @@ pub struct Edge {
     pub(crate) clock: Arc<dyn Clock>,
     opens: Semaphore,
     admission: Admission,
-    lists: Semaphore,
-    list_turns: Vec<tokio::sync::Mutex<()>>,
+    reads: Reads,
     downloads: Mutex<resources::Places>,
     /// Uptime at which the download pieces scheduled so far will have been sent.
     sent_at: Mutex<Duration>,
@@ -251,23 +249,11 @@ impl Edge {
         let opens = Semaphore::new(config.opens_max);
         let sessions = Sessions::new(&config, Arc::clone(node.key_sets()), SESSIONS_KEPT_MAX);
         let admission = Admission::default();
-        let lists = Semaphore::new(LISTS_MAX);
+        let reads = Reads::new();
         let downloads = Mutex::default();
         let sent_at = Mutex::default();
-        let list_turns = (0..LIST_TURNS).map(|_| Default::default()).collect();
-        let edge = Edge {
-            config,
-            sessions,
-            node,
-            opener,
-            clock,
-            opens,
-            admission,
-            lists,
-            list_turns,
-            downloads,
-            sent_at,
-        };
+        let edge =
+            Edge { config, sessions, node, opener, clock, opens, admission, reads, downloads, sent_at };
         let edge = Arc::new(edge);
         world::background::spawn(Box::pin(keep_level(Arc::downgrade(&edge), Arc::clone(&edge.clock))));
         edge
@@ -370,8 +356,10 @@ impl Edge {
 
     async fn open_ticket(&self, participant: Participant, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
         let _permit = self.opens.try_acquire().map_err(|_| OVERLOADED)?;
+        let began = self.clock.uptime();
         let opening = self.opener.open(&participant, ticket);
         let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
+        self.reads.note_open(began, self.clock.uptime());
         let opened = opened.map_err(|_| OPEN_UNKNOWN)?;
         if !opened.as_ref().is_err_and(|refusal| refusal.retryable) {
             // The user has the ticket, and the answer will not change: the next shake may win another one.

@@ -37,7 +37,7 @@ use world::mutant::{Mutant, armed};
 use world::net::{Call, Connection, ConnectionPermit, Incoming, Port, buffers, serve_streams};
 
 use crate::edge::{Edge, OVERLOADED, RETRY_AFTER_MS, UNAUTHORIZED, bad_request};
-use crate::opener::{OpenRefusal, PacketList};
+use crate::opener::OpenRefusal;
 use crate::shake::phase;
 
 /// Maximum requests of one link that wait for other nodes. At this number, the link stops reading.
@@ -411,14 +411,14 @@ impl Link {
 
 /// Polls until an opened packet is credited, and returns the notification.
 async fn follow(edge: Arc<Edge>, user: User, packet_id: String) -> Option<Body> {
+    let packet = packet_id.parse().ok()?;
     for pause in LOOK_FOR_CREDIT_AFTER {
         sleep(pause).await;
         // Not while the node is busy.
         if edge.admit_user(Class::Other, || Some(user.id)).is_err() {
             continue;
         }
-        let PacketList { packets, .. } = edge.packets(user.into(), "").await.unwrap_or_default();
-        let found = packets.into_iter().find(|listed| listed.packet.to_string() == packet_id);
+        let found = edge.look(user, vec![packet]).await.unwrap_or_default().pop();
         match found.map(|listed| (listed.state, listed.amount.get())) {
             Some((state, amount_fen)) if state == "credited" => {
                 return Some(Body::Credited(pb::Credited { packet_id, amount_fen }));

@@ -60,6 +60,10 @@ pub trait Opener: Send + Sync + 'static {
         after: Option<PacketId>,
     ) -> Option<PacketList>;
 
+    /// Returns those of these packets that are settled, and are the user's in the active event. It costs far less
+    /// than a list. Returns `None` if that cannot be told right now.
+    async fn look(&self, user: &User, packets: &[PacketId]) -> Option<Vec<ListedPacket>>;
+
     /// Returns the money of `user`, also of earlier events.
     async fn payout(&self, user: &User) -> Result<Payout, PayoutFailure>;
 

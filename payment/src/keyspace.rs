@@ -86,7 +86,7 @@ fn key(prefix: &[u8], partition: &[u8], rest: &[u8]) -> DataKey {
     DataKey { partition: Bytes::copy_from_slice(partition), key: [prefix, partition, rest].concat().into() }
 }
 
-pub(crate) fn row(packet: PacketId) -> DataKey {
+pub fn row(packet: PacketId) -> DataKey {
     key(ROW, &packet.to_bytes(), &[])
 }
 

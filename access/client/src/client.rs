@@ -32,8 +32,8 @@ use world::net::{Answer, HttpClient, HttpError, NO_STORE, Net};
 use crate::decide::{CallError, NodeView, RETRY_AFTER, header, order, pause, read, served};
 use crate::priority::Class;
 use crate::wire::{
-    BEGIN, INTERVAL, OpenRequest, OpenedPacket, PacketList, Payout, PublicEvent, SESSION_TOKEN, SIGNATURE,
-    ShakeAnswer, ShakeRequest, Shaken, WinLimit, ticket_text,
+    BEGIN, INTERVAL, ListedPacket, OpenRequest, OpenedPacket, PacketList, Payout, PublicEvent, SESSION_TOKEN,
+    SIGNATURE, ShakeAnswer, ShakeRequest, Shaken, WinLimit, ticket_text,
 };
 
 /// Time that a node has for one answer.
@@ -276,6 +276,21 @@ impl<T: Transport> Client<T> {
     ) -> Result<PacketList, CallError> {
         let after = after.map(|packet| packet.to_string()).unwrap_or_default();
         self.call(session, Call::to(&format!("/v1/packets?events=all&after={after}")), read).await
+    }
+
+    /// Looks at up to 20 packets of the active event, and returns those that are settled. It costs the cluster far
+    /// less than a list. With no packets it only connects and checks the session. It is not available over links.
+    pub async fn look(
+        &mut self,
+        session: &mut Session,
+        packets: &[PacketId],
+    ) -> Result<Vec<ListedPacket>, CallError> {
+        let ids: Vec<String> = packets.iter().map(PacketId::to_string).collect();
+        let path = format!("/v1/packets?ids={}", ids.join(","));
+        let mut list: PacketList = self.call(session, Call::to(&path), read).await?;
+        // Nodes up to version 0.3.0 answer with a list.
+        list.packets.retain(|listed| packets.contains(&listed.packet));
+        Ok(list.packets)
     }
 
     /// Returns what the user is owed and was paid, and what unpaid money waits for. It is not available over

@@ -101,7 +101,7 @@ Page({
       const connectInMs = name === 'between_slots' && until ? connectAt(until) - client.now() : 0;
       clearTimeout(connectTimer);
       if (connectInMs > 0 && connectInMs < TIMER_MAX_MS) {
-        connectTimer = setTimeout(() => withSession(() => client.packets()).catch(() => {}), connectInMs);
+        connectTimer = setTimeout(() => withSession(() => client.connect()).catch(() => {}), connectInMs);
       }
       const { purses } = await client.payout();
       this.setData({ canWithdraw: purses.some((purse) => purse.can_withdraw || purse.confirmation) });

@@ -1,11 +1,16 @@
-//! Serves `GET /v1/packets`, by which users list what they opened in the active event or in all events.
+//! Serves `GET /v1/packets`, by which users list what they opened in the active event or in all events, or look at
+//! packets whose ids they know.
 //!
-//! Invariant: without `events=all`, a list holds only packets of the active event, and names no event.
+//! Invariants: without `events=all`, a list holds only packets of the active event, and names no event. A look at
+//! no packet makes no call to storage.
 
 use ticket::allowance::Chances;
 
 use super::*;
-use crate::opener::Events;
+use crate::opener::{Events, ListedPacket};
+
+/// Maximum number of packets in one look: a page of a list.
+const IDS_MAX: usize = 20;
 
 #[derive(Deserialize)]
 pub(super) struct PageQuery {
@@ -14,6 +19,8 @@ pub(super) struct PageQuery {
     after: String,
     #[serde(default)]
     events: Events,
+    /// Packets to look at instead, separated by commas.
+    ids: Option<String>,
 }
 
 impl Edge {
@@ -33,7 +40,7 @@ impl Edge {
         let after = after.map_err(|_| bad_request("`after` is not a packet id.".to_owned()))?;
         let opener = Arc::clone(&self.opener);
         let listing = async move { opener.packets(&participant, events, after).await.ok_or(NO_LIST) };
-        let list = self.in_turn(participant.user.id, listing).await.unwrap_or(Err(NO_LIST));
+        let list = self.in_turn(participant.user.id, Cost::List, listing).await.unwrap_or(Err(NO_LIST));
         self.node.issuer.counters.lists_failed.fetch_add(list.is_err().into(), Ordering::Relaxed);
         let mut list = list?;
         // Else it may stand on another page, opened at another node.
@@ -46,6 +53,28 @@ impl Edge {
         }
         list.chances = self.chances(&participant, &list);
         Ok(list)
+    }
+
+    /// Returns those of these packets that are settled and are the user's.
+    pub(crate) async fn look(
+        &self,
+        user: User,
+        packets: Vec<PacketId>,
+    ) -> Result<Vec<ListedPacket>, Refusal> {
+        if packets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let opener = Arc::clone(&self.opener);
+        let looking = async move { opener.look(&user, &packets).await.ok_or(NO_LIST) };
+        self.in_turn(user.id, Cost::Look, looking).await.unwrap_or(Err(NO_LIST))
+    }
+
+    async fn look_at_ids(&self, user: User, ids: &str) -> Result<PacketList, Refusal> {
+        let packets: Result<Vec<PacketId>, _> = ids.split_terminator(',').map(str::parse).collect();
+        let Some(packets) = packets.ok().filter(|packets| packets.len() <= IDS_MAX) else {
+            return Err(bad_request(format!("`ids` takes up to {IDS_MAX} packet ids, separated by commas.")));
+        };
+        Ok(PacketList { packets: self.look(user, packets).await?, ..PacketList::default() })
     }
 
     /// Corrects the opener's chances by the packets that the user has won and not opened.
@@ -63,7 +92,10 @@ pub(super) async fn list(
     query: Result<Query<PageQuery>, QueryRejection>,
 ) -> Reply {
     let listed = match query {
-        Ok(Query(PageQuery { after, events })) => edge.packets_of(caller.participant(), events, &after).await,
+        Ok(Query(PageQuery { ids: Some(ids), .. })) => edge.look_at_ids(caller.user, &ids).await,
+        Ok(Query(PageQuery { after, events, .. })) => {
+            edge.packets_of(caller.participant(), events, &after).await
+        }
         Err(error) => Err(bad_request(format!("The query is not valid: {error}."))),
     };
     answer(caller.renewed, listed)

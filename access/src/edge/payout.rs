@@ -1,6 +1,6 @@
 //! Serves `GET` and `POST /v1/payout`, by which users see their money and withdraw it.
 //!
-//! Invariant: these calls share the turns and permits of lists, so they hold up no shake and no open.
+//! Invariant: these calls take turns and permits like lists, so they hold up no shake and no open.
 //!
 //! Not here: what a withdrawal changes, which the opener decides.
 
@@ -29,7 +29,7 @@ impl Edge {
     async fn payout(&self, user: User) -> Result<Payout, Refusal> {
         let opener = Arc::clone(&self.opener);
         let reading = async move { Ok(opener.payout(&user).await?) };
-        self.in_turn(user.id, reading).await.unwrap_or(Err(NO_PAYOUT))
+        self.in_turn(user.id, Cost::Look, reading).await.unwrap_or(Err(NO_PAYOUT))
     }
 
     async fn withdraw(&self, user: User, body: Body) -> Result<Payout, Refusal> {
@@ -39,19 +39,20 @@ impl Edge {
         }
         let opener = Arc::clone(&self.opener);
         let withdrawing = async move { Ok(opener.withdraw(&user).await?) };
-        self.in_turn(user.id, withdrawing).await.unwrap_or(Err(WITHDRAWAL_UNKNOWN))
+        self.in_turn(user.id, Cost::List, withdrawing).await.unwrap_or(Err(WITHDRAWAL_UNKNOWN))
     }
 
-    /// Runs a call that reads the books, after the user's earlier ones and with a permit of lists. Returns
+    /// Runs a call that reads the books, after the user's earlier ones and with a permit. Returns
     /// `None` if it did not end in time.
     pub(super) async fn in_turn<T: Send + 'static>(
         &self,
         user: UserId,
+        cost: Cost,
         call: impl Future<Output = Result<T, Refusal>> + Send + 'static,
     ) -> Option<Result<T, Refusal>> {
         let calling = async {
-            let _turn = self.list_turns[(world::rng::mix(user.0) % LIST_TURNS) as usize].lock().await;
-            let _permit = self.lists.try_acquire().map_err(|_| OVERLOADED)?;
+            let _turn = self.reads.turn(user).await;
+            let _permit = self.reads.admit(cost, self.clock.uptime()).ok_or(OVERLOADED)?;
             at_home(call).await
         };
         tokio::time::timeout(self.config.open_timeout, calling).await.ok()

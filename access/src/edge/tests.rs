@@ -10,10 +10,11 @@ mod logins;
 mod page;
 mod payout;
 mod proxies;
+mod reads;
 mod resources;
 mod sessions;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use ::http::{Request, StatusCode, header};
 use access_client::wire::Shaken;
@@ -53,8 +54,22 @@ struct TestOpener {
     payout: Mutex<Option<Payout>>,
     full: AtomicBool,
     slow: AtomicBool,
+    lists: AtomicUsize,
+    looks: AtomicUsize,
     entered: Notify,
     go_on: Notify,
+}
+
+impl TestOpener {
+    fn listed(&self) -> Option<ListedPacket> {
+        let OpenedPacket { packet, amount } = (*self.opened.lock())?;
+        let sponsor = "Aurora Soda".to_owned();
+        let state = "credited".to_owned();
+        let opened_ms = START;
+        let paid = self.payout.lock().as_ref().map(|_| amount);
+        let progress = paid.map(|_| "paid".to_owned());
+        Some(ListedPacket { packet, amount, sponsor, state, progress, paid, opened_ms, event: None })
+    }
 }
 
 #[async_trait]
@@ -81,21 +96,22 @@ impl Opener for TestOpener {
         after: Option<PacketId>,
     ) -> Option<PacketList> {
         assert_eq!(participant.user.id.0, USER);
+        self.lists.fetch_add(1, Ordering::SeqCst);
         tokio::task::yield_now().await;
-        let OpenedPacket { packet, amount } = (*self.opened.lock())?;
-        let sponsor = "Aurora Soda".to_owned();
-        let state = "credited".to_owned();
-        let opened_ms = START;
-        let paid = self.payout.lock().as_ref().map(|_| amount);
-        let progress = paid.map(|_| "paid".to_owned());
-        let packets =
-            vec![ListedPacket { packet, amount, sponsor, state, progress, paid, opened_ms, event: None }];
+        let listed = self.listed()?;
+        let packet = listed.packet;
+        let packets = vec![listed];
         Some(PacketList {
             packets,
             more: after == Some(packet) || self.full.load(Ordering::SeqCst),
             won: None,
             chances: None,
         })
+    }
+
+    async fn look(&self, _: &User, packets: &[PacketId]) -> Option<Vec<ListedPacket>> {
+        self.looks.fetch_add(1, Ordering::SeqCst);
+        Some(Vec::from_iter(self.listed().filter(|listed| packets.contains(&listed.packet))))
     }
 
     async fn payout(&self, user: &User) -> Result<Payout, PayoutFailure> {
@@ -148,10 +164,11 @@ impl Scene {
         deployment.roster.pages = (0..crate::testkit::BATCHES).map(entry).collect();
         deployment.publish();
         deployment.activate(|_| {}).await;
-        let (payout, full, slow, entered, go_on) = Default::default();
+        let (payout, full, slow, lists, looks, entered, go_on) = Default::default();
         let unsealer = deployment.unsealer();
         let opened = Mutex::default();
-        let opener = Arc::new(TestOpener { unsealer, opened, payout, full, slow, entered, go_on });
+        let opener =
+            Arc::new(TestOpener { unsealer, opened, payout, full, slow, lists, looks, entered, go_on });
         let session = SigningKey::from_bytes([2; 32]);
         let known = SessionRecord::new("own", session.verifying_key());
         deployment.kv.put(SESSIONS_KEY.as_bytes(), &encode(&known)).await.expect("put");
@@ -460,24 +477,6 @@ async fn a_page_of_another_origin_may_call_and_read_the_answer() {
     ] {
         assert_eq!(full.headers()[&name], value, "{name}");
     }
-}
-
-#[tokio::test]
-async fn an_open_beyond_the_limit_is_shed_and_may_be_repeated() {
-    let scene = Scene::new(|config| config.opens_max = 1).await.in_slot();
-    let ticket = scene.ticket().await;
-    scene.opener.slow.store(true, Ordering::SeqCst);
-    let second = async {
-        scene.opener.entered.notified().await;
-        let answer = scene.open(USER, &ticket).await;
-        scene.opener.go_on.notify_one();
-        answer
-    };
-    let (first, second) = tokio::join!(scene.open(USER, &ticket), second);
-    assert_eq!(first.0, StatusCode::OK);
-    check_refused(second, 503, "overloaded");
-    scene.opener.slow.store(false, Ordering::SeqCst);
-    assert_eq!(scene.open(USER, &ticket).await.0, StatusCode::OK);
 }
 
 #[tokio::test]

@@ -10,16 +10,19 @@ mod lanes;
 pub(crate) mod late_opens;
 mod lists;
 mod purses;
+mod reads;
 mod reminders;
 mod served;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::mirror::{Mirror, Records};
-use access::opener::{Events, OpenRefusal, OpenedPacket, Opener, PacketList, Payout, PayoutFailure};
+use access::opener::{
+    Events, ListedPacket, OpenRefusal, OpenedPacket, Opener, PacketList, Payout, PayoutFailure,
+};
 use access::past::PastEvents;
 use admin::error::Result;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -45,6 +48,7 @@ use world::{Clock, UnixMs};
 use self::lanes::{Lanes, PastLane};
 use self::lists::GROUP_LISTS_MAX;
 use self::purses::Purses;
+use self::reads::ReadBatcher;
 use self::served::Served;
 use crate::files::slot_keys::Neighbours;
 use crate::files::store::TicketStore;
@@ -75,6 +79,9 @@ pub struct Payments {
     lists: Vec<Semaphore>,
     /// Places for lists that read rows, by data group.
     row_lists: Vec<Semaphore>,
+    reads: Arc<ReadBatcher>,
+    /// Calls that lists have made to the queue and to data groups.
+    list_calls: AtomicU64,
     /// The users' purses; `None` in a cluster without payouts. Unset on a node that may not read them.
     purses: OnceLock<Option<Purses>>,
     lanes: ArcSwap<Lanes>,
@@ -117,6 +124,8 @@ impl Payments {
         let [lists, row_lists] = [queue.partitions(), kv.data_groups()]
             .map(|groups| (0..groups).map(|_| Semaphore::new(GROUP_LISTS_MAX)).collect());
         Arc::new(Payments {
+            reads: ReadBatcher::new(Arc::clone(&kv)),
+            list_calls: AtomicU64::new(0),
             kv,
             mirror,
             queue,
@@ -158,6 +167,13 @@ impl Payments {
         if is_denied { Some(RIGHT) } else { *self.waits_for.lock() }
     }
 
+    /// Returns the calls that users' reads have made to storage nodes, by their kind.
+    pub(crate) fn read_calls(&self) -> [(&'static str, u64); 2] {
+        let purses = self.purses.get().and_then(Option::as_ref);
+        let for_purses = purses.map_or(0, |purses| purses.own_calls.load(Ordering::Relaxed));
+        [("list", self.list_calls.load(Ordering::Relaxed) + for_purses), ("look", self.reads.calls())]
+    }
+
     pub fn settler(&self) -> Option<Arc<Settler>> {
         self.settler.load_full()
     }
@@ -182,7 +198,7 @@ impl Payments {
             loop {
                 // The access role reports a store that does not answer.
                 if let Some(records) = self.mirror.records() {
-                    match self.look(&records, &mut followed, &others).await {
+                    match self.update_roles(&records, &mut followed, &others).await {
                         Ok(due) => is_due = due,
                         Err(failure) => {
                             tracing::warn!(%failure, "cannot update the opener and settler; retrying")
@@ -214,7 +230,9 @@ impl Payments {
         let cluster = &others.connected.cluster;
         let is_opener = cluster.node(others.node).is_ok_and(|node| node.plays(NodeRole::Opener));
         if is_opener || cluster.payout.is_none() {
-            let serve = |settings| Purses::new(Arc::clone(&self.kv), Arc::clone(&self.clock), settings);
+            let serve = |settings| {
+                Purses::new(Arc::clone(&self.kv), Arc::clone(&self.reads), Arc::clone(&self.clock), settings)
+            };
             self.purses.get_or_init(|| cluster.payout.clone().map(serve));
         }
     }
@@ -238,7 +256,12 @@ impl Payments {
     }
 
     /// Brings the roles up to date; returns true if openings are to be settled.
-    async fn look(&self, records: &Records, followed: &mut Followed, others: &Neighbours) -> Result<bool> {
+    async fn update_roles(
+        &self,
+        records: &Records,
+        followed: &mut Followed,
+        others: &Neighbours,
+    ) -> Result<bool> {
         let active = records.get::<EventRecord>(EVENT_KEY)?.map(|active| active.record);
         let past = followed.past.read(records, active.as_ref().map(|active| active.build))?;
         self.take_in(followed, (active.as_ref(), &past), records);
@@ -362,6 +385,15 @@ impl Opener for Payments {
             )
             .ok()
             .flatten()
+    }
+
+    async fn look(&self, user: &User, packets: &[PacketId]) -> Option<Vec<ListedPacket>> {
+        let looked = self.look_at(user, packets).await;
+        looked
+            .inspect_err(
+                |failure| tracing::warn!(user = %user.id, %failure, "a user's packets cannot be read"),
+            )
+            .ok()
     }
 
     async fn payout(&self, user: &User) -> Result<Payout, PayoutFailure> {

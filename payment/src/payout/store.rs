@@ -47,7 +47,12 @@ pub async fn purse(kv: &dyn Kv, build: BuildId, login: &Login) -> Result<Option<
 
 /// Reads purses, and returns them in order.
 pub async fn purses(kv: &dyn Kv, ids: &[PurseId]) -> Result<Vec<Option<Purse>>, StoreError> {
-    let stored = ids.iter().zip(read(kv, ids).await?);
+    decode_all(ids, read(kv, ids).await?)
+}
+
+/// Decodes what is stored under the keys of these purses.
+pub fn decode_all(ids: &[PurseId], stored: Vec<Option<Bytes>>) -> Result<Vec<Option<Purse>>, StoreError> {
+    let stored = ids.iter().zip(stored);
     stored.map(|(id, bytes)| bytes.map(|bytes| decode(*id, &bytes)).transpose()).collect()
 }
 

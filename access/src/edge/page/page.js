@@ -115,6 +115,12 @@ function onEvent() {
   showSituation();
 }
 
+/** Counts a win against the known chances. A win without any shows that they were out of date. */
+function useChance() {
+  const { chances } = known;
+  known.chances = chances && chances.left > 0 ? { ...chances, left: chances.left - 1 } : undefined;
+}
+
 async function shake() {
   if (!hasSession() || isDialogOpen() || isBusy('shake')) return;
   // Its window can be closed without an answer.
@@ -125,6 +131,7 @@ async function shake() {
   if (answer instanceof Refusal) return fill('status', answer.needsLogin ? loginText() : text.starting);
   if (answer.outcome === 'packet') {
     vibrate();
+    useChance();
     return showPacket();
   }
   learnPhase(answer);
@@ -162,10 +169,8 @@ async function openPacket() {
   } else {
     fill('amount', moneyText(answer.amount_fen));
     fill('credit', text.pending);
-    // A busy node makes no lists, and the old number would be wrong.
-    known.chances = undefined;
     showSituation();
-    followPacket(answer.packet_id).then(refreshMoney);
+    followPacket(answer, client.state.sponsor || '').then(refreshMoney);
   }
   element('won').classList.remove('sealed');
   element('open').hidden = true;
@@ -227,7 +232,7 @@ function listen() {
   // A change may be another event, or other limits.
   on('event', list);
   // This finds an expired session while there is time to log in.
-  on('soon', list);
+  on('soon', () => attempt(client.connect()));
   on('payout', showMoney);
   on('ticket', () => isDialogOpen() || showPacket());
   on('media', () => isDialogOpen() && illustrate('card', client.state));

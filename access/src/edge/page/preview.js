@@ -28,7 +28,7 @@ const ANSWERS = {
 };
 
 self.fetch = async (url) => {
-  const answer = ANSWERS[String(url).replace(/.*\//, '')]();
+  const answer = ANSWERS[String(url).replace(/.*\/|\?.*/g, '')]();
   return new Response(JSON.stringify(answer), { headers: { date: now().toUTCString() } });
 };
 Object.defineProperty(self, 'localStorage', { value: { getItem: () => '{"token":"sample"}', setItem() {} } });

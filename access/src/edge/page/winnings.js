@@ -5,12 +5,13 @@ import { element, emit, fill, isBusy, jittered, make, named, sleep, whileBusy } 
 import { attempt, client, hasSession, isWeChat, known } from './session.js';
 import { momentText, moneyText, retryText, text } from './texts.js';
 
-/** @import { Confirmation, Dialogue, ListedPacket, Purse } from '../../../js/hongbao.js' */
+/** @import { Confirmation, Dialogue, ListedPacket, OpenedPacket, Purse } from '../../../js/hongbao.js' */
 /** @typedef {{ err_msg?: string, checkResult?: string | object }} BridgeResult */
 /** @typedef {{ invoke(name: string, argument: object, answer: (result?: BridgeResult) => void): void }} Bridge */
 
-const CREDIT_PAUSE_FIRST_MS = 300;
+const CREDIT_PAUSE_FIRST_MS = 1000;
 const CREDIT_PAUSE_MAX_MS = 20000;
+const LOOKED_AT_MAX = 20;
 const LIST_PAUSE_FIRST_MS = 2000;
 const MONEY_PAUSE_FIRST_MS = 1000;
 const POLL_PAUSE_MAX_MS = 60000;
@@ -21,9 +22,11 @@ const webView = /** @type {{ WeixinJSBridge?: Bridge, __wxjs_environment?: strin
 
 /** @type {string | undefined} The packet that was opened last. */
 let lastOpened;
-/** @type {string | undefined} The packet at the end of the list. */
-let lastListed;
-/** True if a packet on the list's first page waits for the organiser to release it for payment. */
+/** @type {ListedPacket[]} The packets that are shown, newest first. */
+let shownPackets = [];
+/** The packets that a look has found in the books. */
+const settledIds = new Set();
+/** True if a shown packet waits for the organiser to release it for payment. */
 let awaitsRelease = false;
 /** The builds whose purses were shown. Those stay, so that the user sees their money arrive. */
 const shownBuilds = new Set();
@@ -52,12 +55,37 @@ function lineOf(packet) {
   return make('li', ...upper, make('small', momentText(packet.opened_at)), make('small', progressOf(packet)));
 }
 
+const lastListed = () => shownPackets.map((packet) => packet.packet_id).pop();
+const isShown = (/** @type {string} */ id) => shownPackets.some((packet) => packet.packet_id === id);
+const isFinal = (/** @type {ListedPacket} */ { state, progress }) => ['paid', 'lapsed', 'rejected'].includes(progress || state);
+
+/**
+ * Returns true if no look has found a packet in time. Only a list tells that it was rejected.
+ * @param {ListedPacket} packet
+ */
+function isOverdue({ packet_id, state, opened_at }) {
+  return state === 'pending' && !settledIds.has(packet_id) && client.now() - Date.parse(opened_at) > CREDIT_PAUSE_MAX_MS;
+}
+
+/** @param {ListedPacket[]} packets */
+function showPackets(packets) {
+  shownPackets = packets;
+  awaitsRelease = packets.some((packet) => packet.state !== 'rejected' && packet.paid_fen === undefined);
+  const onScreen = packets.find((packet) => isOnScreen(packet.packet_id) && packet.state !== 'pending');
+  if (onScreen) fill('credit', progressOf(onScreen));
+  fill('packets', ...packets.map(lineOf));
+  element('none').hidden = packets.length > 0;
+  showMoney();
+}
+
 /**
  * Lists the user's packets: the newest, or those after one that is shown. Returns undefined if that fails.
  * @param {string} [after]
+ * @returns {Promise<ListedPacket[] | undefined>}
  */
 export async function list(after) {
   const hadTicket = client.state.ticket;
+  const openedBefore = lastOpened;
   const answer = await attempt(client.packets({ after }));
   fill('none', answer instanceof Refusal && answer.retryable && !hasNoEvent() ? text.unlisted : text.none);
   if (answer instanceof Refusal) return undefined;
@@ -65,22 +93,29 @@ export async function list(after) {
   // Its answer was lost on an earlier visit, or it was won on another device.
   if (!hadTicket && client.state.ticket) emit('ticket');
   // Another answer may have changed the list meanwhile.
-  if (after && after !== lastListed) return packets;
+  if (after && after !== lastListed()) return packets;
+  // An open that has overtaken the list is missing from it, and no later list would follow.
+  if (!after && lastOpened !== openedBefore) return list();
   if (!after) {
-    awaitsRelease = packets.some((packet) => packet.state !== 'rejected' && packet.paid_fen === undefined);
     known.chances = chances;
     emit('chances');
-    fill('packets');
   }
-  lastListed = packets.map((packet) => packet.packet_id).pop();
-  const onScreen = packets.find((packet) => isOnScreen(packet.packet_id) && packet.state !== 'pending');
-  if (onScreen) fill('credit', progressOf(onScreen));
-  element('packets').append(...packets.map(lineOf));
-  element('none').hidden = element('packets').hasChildNodes();
+  showPackets(after ? shownPackets.concat(packets) : packets);
   element('more').hidden = !more;
-  element('more').onclick = () => list(lastListed);
-  showMoney();
+  element('more').onclick = () => list(lastListed());
   return packets;
+}
+
+/**
+ * Updates shown packets without a list. Returns those that are settled, or undefined if that fails.
+ * @param {string[]} ids
+ */
+async function lookAt(ids) {
+  const answer = await attempt(client.look(ids));
+  if (answer instanceof Refusal) return undefined;
+  for (const packet of answer) settledIds.add(packet.packet_id);
+  showPackets(shownPackets.map((shown) => answer.find((packet) => packet.packet_id === shown.packet_id) || shown));
+  return answer;
 }
 
 /** Lists the packets, and asks less and less often while a busy node makes no lists. */
@@ -93,28 +128,57 @@ export async function listUntilAnswered() {
 
 /** Lists anew as many packets as are shown. Returns false if their progress is still to be asked for. */
 async function listAgain() {
-  const count = element('packets').children.length;
+  const count = shownPackets.length;
   let packets = await list();
-  while (packets && element('packets').children.length < count && !element('more').hidden) {
-    const before = lastListed;
-    packets = await list(lastListed);
-    if (lastListed === before) break;
+  while (packets && shownPackets.length < count && !element('more').hidden) {
+    const before = lastListed();
+    packets = await list(before);
+    if (lastListed() === before) break;
   }
   return packets ? packets.every(({ progress }) => progress) : hasNoEvent();
 }
 
+/** Looks at the shown packets whose money is on its way. Returns false if their progress is still to be asked for. */
+async function lookAgain() {
+  const ids = shownPackets.filter((packet) => !isFinal(packet)).map((packet) => packet.packet_id);
+  for (let first = 0; first < ids.length; first += LOOKED_AT_MAX) {
+    const packets = await lookAt(ids.slice(first, first + LOOKED_AT_MAX));
+    if (!packets) return hasNoEvent();
+    if (!packets.every(({ progress }) => progress)) return false;
+  }
+  return shownPackets.some(isOverdue) ? listAgain() : true;
+}
+
+/** Returns true if the newest purse tells of a packet from another device, or of a payment that came back. */
+function isListOutdated() {
+  const [purse] = known.payout ? known.payout.purses : [];
+  if (!purse) return false;
+  const wonFen = shownPackets.reduce((sum, packet) => sum + packet.amount_fen, 0);
+  const paidFen = shownPackets.reduce((sum, packet) => sum + (packet.paid_fen || 0), 0);
+  const releasedFen = purse.owed_fen + purse.sending_fen + purse.paid_fen + purse.lapsed_fen;
+  return purse.paid_fen < paidFen || (element('more').hidden && releasedFen > wonFen);
+}
+
 /**
- * Lists the packets until the one that was just opened is credited, less and less often.
- * @param {string} packet
+ * Shows a packet as its open was answered, and looks at it until it is credited, less and less often.
+ * @param {OpenedPacket} opened
+ * @param {string} sponsor
  */
-export async function followPacket(packet) {
-  lastOpened = packet;
+export async function followPacket(opened, sponsor) {
+  const id = opened.packet_id;
+  lastOpened = id;
+  // A list may have shown it while the answer to an earlier open was lost.
+  if (!isShown(id)) {
+    const openedAt = new Date(client.now()).toISOString();
+    showPackets([{ ...opened, sponsor, opened_at: openedAt, state: 'pending' }, ...shownPackets]);
+  }
   for (let pause = CREDIT_PAUSE_FIRST_MS; pause < CREDIT_PAUSE_MAX_MS; pause *= 2) {
     await sleep(pause);
-    const listed = ((await list()) || []).find((one) => one.packet_id === packet);
-    if (!isOnScreen(packet) || (listed && listed.state !== 'pending')) return;
+    const [settled] = (await lookAt([id])) || [];
+    if (!isOnScreen(id) || (settled && settled.state !== 'pending')) return;
   }
   fill('credit', text.later);
+  if (shownPackets.some(isOverdue)) await listAgain();
 }
 
 /**
@@ -178,8 +242,9 @@ export async function watchMoney() {
       if (answer instanceof Refusal) {
         if (!answer.retryable) return;
         isMoneyStale = true;
-      } else if (isListBehind && (await listAgain())) {
-        listedSums = sums;
+      } else if (isListBehind) {
+        const update = sums !== listedSums && isListOutdated() ? listAgain : lookAgain;
+        if (await update()) listedSums = sums;
       }
     }
     const pause = Math.max(moneyPause, askedPause());

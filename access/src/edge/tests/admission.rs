@@ -168,3 +168,21 @@ async fn operators_degrade_the_service_level_by_level() {
     let health = scene.send("GET", "/healthz", None, b"").await;
     assert_eq!(health.0, StatusCode::OK);
 }
+
+#[tokio::test]
+async fn an_open_beyond_the_limit_is_shed_and_may_be_repeated() {
+    let scene = Scene::new(|config| config.opens_max = 1).await.in_slot();
+    let ticket = scene.ticket().await;
+    scene.opener.slow.store(true, Ordering::SeqCst);
+    let second = async {
+        scene.opener.entered.notified().await;
+        let answer = scene.open(USER, &ticket).await;
+        scene.opener.go_on.notify_one();
+        answer
+    };
+    let (first, second) = tokio::join!(scene.open(USER, &ticket), second);
+    assert_eq!(first.0, StatusCode::OK);
+    check_refused(second, 503, "overloaded");
+    scene.opener.slow.store(false, Ordering::SeqCst);
+    assert_eq!(scene.open(USER, &ticket).await.0, StatusCode::OK);
+}

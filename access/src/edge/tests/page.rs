@@ -26,7 +26,7 @@ async fn a_user_lists_packets_page_by_page() {
 async fn lists_that_take_long_hold_up_no_open() {
     let scene = Scene::new(|_| {}).await.in_slot();
     let ticket = scene.ticket().await;
-    assert_eq!(scene.edge.lists.forget_permits(usize::MAX), LISTS_MAX);
+    assert_eq!(scene.edge.reads.lists.forget_permits(usize::MAX), LISTS_MAX);
     check_refused(scene.send("GET", "/v1/packets", Some(&scene.token(USER)), b"").await, 503, "overloaded");
     assert_eq!(scene.open(USER, &ticket).await.0, StatusCode::OK);
     assert_eq!(scene.edge.node.status().counters.lists_failed, 1);
@@ -36,7 +36,7 @@ async fn lists_that_take_long_hold_up_no_open() {
 async fn the_lists_of_one_user_take_turns_in_one_place() {
     let scene = Scene::new(|_| {}).await.in_slot();
     scene.open(USER, &scene.ticket().await).await;
-    scene.edge.lists.forget_permits(LISTS_MAX - 1);
+    scene.edge.reads.lists.forget_permits(LISTS_MAX - 1);
     let lists = [USER; 3].map(|user| scene.edge.packets(UserId(user).into(), ""));
     assert!(futures_util::future::join_all(lists).await.iter().all(Result::is_ok));
 }

@@ -91,7 +91,8 @@ async fn a_withdrawal_that_does_not_end_in_time_is_unknown() {
 #[tokio::test]
 async fn calls_about_money_that_take_long_hold_up_no_shake_and_no_open() {
     let scene = with_money(|_| {}).await;
-    scene.edge.lists.forget_permits(usize::MAX);
+    scene.edge.reads.lists.forget_permits(usize::MAX);
+    scene.edge.reads.looks.forget_permits(usize::MAX);
     for method in ["GET", "POST"] {
         check_refused(
             scene.send(method, "/v1/payout", Some(&scene.token(USER)), b"").await,

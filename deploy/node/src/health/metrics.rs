@@ -85,6 +85,9 @@ impl AdminContext {
         page.by("outcome", "hongbao_opens_total", "Opens at this node.", &access.counters.opens);
         let help = "Time from an open to its answer.";
         page.histogram("hongbao_open_duration_seconds", help, &self.payments.open_times);
+        let help =
+            "Calls to storage nodes for users' lists, and for their batched looks at packets and purses.";
+        page.by("kind", "hongbao_user_read_calls_total", help, self.payments.read_calls());
         page.by("outcome", "hongbao_settled_openings_total", "Openings settled by this node.", openings);
         page.by(
             "state",

@@ -1,21 +1,22 @@
 //! Lists the packets that a user has opened, from the queue's record of opens, the rows in the books and the
-//! user's purse.
+//! user's purse. A look at known packets needs only their rows and the purse, and batches both reads.
 //!
 //! Invariants: lists that wait for one Raft group leave room for lists that need other groups. A purse that
 //! cannot be read costs a list only the packets' progress.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use access::edge::LISTS_MAX;
 use access::opener::{Events, ListedPacket, PacketList};
 use access::past;
 use admin::error::{Context, ErrorKind, Result};
-use payment::deletion;
 use payment::open::route_of;
 use payment::row::{Row, RowState};
 use payment::trace::progress::{Progress, Shares};
 use payment::trace::{TracedOpen, groups_of, newest, trace_user};
+use payment::{deletion, keyspace};
 use queue::api::Traced;
 use queue::partitioner::partition_of;
 use ticket::allowance::Participant;
@@ -25,6 +26,7 @@ use ticket::user::User;
 use world::blocking::off_the_scheduler;
 
 use super::Payments;
+use super::reads::Reader;
 
 /// Packets in one page of a user's list.
 const LISTED_MAX: usize = 20;
@@ -133,6 +135,7 @@ impl Payments {
         let route = route_of(build.tag(), user.id);
         let places = &self.lists[partition_of(&route, self.queue.partitions()) as usize];
         let Ok(place) = places.try_acquire() else { return Ok(None) };
+        self.list_calls.fetch_add(1, Ordering::Relaxed);
         let traced = self.queue.trace(route).await?;
         drop(place);
         let chances = match after {
@@ -141,12 +144,40 @@ impl Payments {
         };
         let mut opened = traced.messages;
         let more = newest(&mut opened, after, most);
-        let Some(mut opens) = self.trace(user.id, &opened).await? else { return Ok(None) };
-        // Another name may have the same number.
-        opens.retain(|open| open.row.owner() == *user);
-        let shares = self.shares(build, user, &opens).await;
+        let Some(opens) = self.trace(user.id, &opened).await? else { return Ok(None) };
+        let rows = opens.into_iter().map(|open| open.row).collect();
+        let packets = self.show(user, rows, (build, sponsors), Reader::List).await;
+        Ok(Some(PacketList { packets, more, won: None, chances }))
+    }
+
+    /// Returns those of these packets that have a row of the user in the active build.
+    pub(super) async fn look_at(&self, user: &User, packets: &[PacketId]) -> Result<Vec<ListedPacket>> {
+        let active = self.sponsors.load_full().context(ErrorKind::Unavailable, "no build is active here")?;
+        let (build, sponsors) = &*active;
+        let packets: Vec<PacketId> =
+            packets.iter().copied().filter(|id| id.build_tag == build.tag()).collect();
+        let stored = self.reads.read(packets.iter().copied().map(keyspace::row).collect()).await?;
+        let mut rows = Vec::new();
+        for (packet, bytes) in packets.into_iter().zip(stored) {
+            let row = bytes.map(|bytes| Row::decode(packet, &bytes)).transpose();
+            rows.extend(row.context(ErrorKind::Other, "reading a packet's row")?);
+        }
+        Ok(self.show(user, rows, (*build, sponsors), Reader::Look).await)
+    }
+
+    /// Describes those rows that are the user's.
+    async fn show(
+        &self,
+        user: &User,
+        mut rows: Vec<Row>,
+        (build, sponsors): (BuildId, &BTreeMap<BatchId, String>),
+        reader: Reader,
+    ) -> Vec<ListedPacket> {
+        // A look can name any packet, and another name may have the same number.
+        rows.retain(|row| row.owner() == *user);
+        let shares = self.shares(build, user, &rows, reader).await;
         let share = |row: &Row| shares.as_ref().map(|shares| shares.get(row.packet).copied());
-        let listed = |TracedOpen { row, .. }: TracedOpen| ListedPacket {
+        let listed = |row: Row| ListedPacket {
             packet: row.packet,
             amount: row.amount,
             sponsor: sponsors.get(&row.packet.batch).cloned().unwrap_or_default(),
@@ -156,23 +187,24 @@ impl Payments {
             opened_ms: row.opened_ms,
             event: None,
         };
-        Ok(Some(PacketList { packets: opens.into_iter().map(listed).collect(), more, won: None, chances }))
+        rows.into_iter().map(listed).collect()
     }
 
     /// Returns the shares of a user's purse; `None` without payouts, or if they cannot be told just now.
-    async fn shares(&self, build: BuildId, user: &User, opens: &[TracedOpen]) -> Option<Shares> {
+    async fn shares(&self, build: BuildId, user: &User, rows: &[Row], reader: Reader) -> Option<Shares> {
         let purses = self.purses.get()?.as_ref()?;
         // Only credited packets are released.
-        if opens.iter().all(|open| open.row.state != RowState::Credited) {
+        if rows.iter().all(|row| row.state != RowState::Credited) {
             return Some(Shares::default());
         }
-        purses.shares(build, &user.login()).await
+        purses.shares(build, &user.login(), reader).await
     }
 
     pub(super) async fn trace(&self, user: UserId, opened: &[Traced]) -> Result<Option<Vec<TracedOpen>>> {
         let groups = groups_of(&*self.kv, opened).into_iter();
         let places = groups.map(|group| self.row_lists[group as usize].try_acquire());
-        let Ok(_places) = places.collect::<Result<Vec<_>, _>>() else { return Ok(None) };
+        let Ok(places) = places.collect::<Result<Vec<_>, _>>() else { return Ok(None) };
+        self.list_calls.fetch_add(places.len() as u64, Ordering::Relaxed);
         let (opens, unexplained) = trace_user(&*self.kv, user, opened).await?;
         unexplained
             .iter()

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use access::opener::{Payout, PayoutFailure, UserPurse};
@@ -22,7 +23,7 @@ use payment::payout::id::{OrderId, PurseId};
 use payment::payout::mandate::{self, Mandate};
 use payment::payout::purse::{NoteKind, Purse};
 use payment::payout::settings::{DAY, Settings};
-use payment::payout::store;
+use payment::payout::store::{self, StoreError};
 use payment::trace::progress::Shares;
 use payment::trace::standing::Standing;
 use ticket::id::BuildId;
@@ -32,6 +33,7 @@ use tokio::time::timeout;
 use world::{Clock, UnixMs};
 
 use super::lists::GROUP_LISTS_MAX;
+use super::reads::{ReadBatcher, Reader};
 use super::reminders::Reminders;
 
 /// Time for which mandates are not read again.
@@ -54,13 +56,16 @@ const LATER: Duration = Duration::from_secs(60);
 /// The users' view of the purses of a cluster that pays.
 pub(super) struct Purses {
     kv: Arc<dyn Kv>,
+    reads: Arc<ReadBatcher>,
     clock: Arc<dyn Clock>,
     settings: Settings,
     known: Mutex<Option<KnownMandates>>,
     /// The names of the mandates' events.
     names: Mutex<BTreeMap<BuildId, String>>,
-    /// Places for calls, by data group.
+    /// Places for lists and withdrawals, by data group.
     places: Vec<Semaphore>,
+    /// Reads that were not batched.
+    pub own_calls: AtomicU64,
     reminders: Mutex<Reminders>,
 }
 
@@ -72,29 +77,36 @@ struct KnownMandates {
 }
 
 impl Purses {
-    pub fn new(kv: Arc<dyn Kv>, clock: Arc<dyn Clock>, settings: Settings) -> Purses {
+    pub fn new(
+        kv: Arc<dyn Kv>,
+        reads: Arc<ReadBatcher>,
+        clock: Arc<dyn Clock>,
+        settings: Settings,
+    ) -> Purses {
         let places = (0..kv.data_groups()).map(|_| Semaphore::new(GROUP_LISTS_MAX)).collect();
         Purses {
             kv,
+            reads,
             clock,
             settings,
             known: Mutex::default(),
             names: Mutex::default(),
             places,
+            own_calls: AtomicU64::new(0),
             reminders: Mutex::default(),
         }
     }
 
     pub async fn show(&self, login: &Login) -> Result<Payout, PayoutFailure> {
         let mandates = self.mandates().await?;
-        let purses = self.read_shown(&mandates, login).await?;
+        let purses = self.read(self.shown(&mandates), login, Reader::Look).await?;
         Ok(self.view(&purses))
     }
 
     /// Asks payers for every order that waits for the user, and returns the view after that.
     pub async fn withdraw(&self, login: &Login) -> Result<Payout, PayoutFailure> {
         let mandates = self.mandates().await?;
-        let mut purses = self.read_shown(&mandates, login).await?;
+        let mut purses = self.read(self.shown(&mandates), login, Reader::List).await?;
         let _places = self.take_places(purses.iter().map(|(_, purse)| purse.id()))?;
         let mut requests = Vec::new();
         for (mandate, purse) in &mut purses {
@@ -117,11 +129,11 @@ impl Purses {
     }
 
     /// Divides a user's purse among its packets; `None` if it cannot be read in time.
-    pub async fn shares(&self, build: BuildId, login: &Login) -> Option<Shares> {
+    pub async fn shares(&self, build: BuildId, login: &Login, reader: Reader) -> Option<Shares> {
         let reading = async {
             let mandates = self.mandates().await?;
             let mandate = mandates.iter().find(|mandate| mandate.terms().build == build);
-            let purses = self.read(Vec::from_iter(mandate), login).await?;
+            let purses = self.read(Vec::from_iter(mandate), login, reader).await?;
             Ok::<_, PayoutFailure>(Shares::of(purses.first().map(|(_, purse)| purse)))
         };
         timeout(SHARES_WITHIN, reading).await.ok()?.ok()
@@ -176,17 +188,12 @@ impl Purses {
         *self.names.lock() = mandates.iter().map(name).collect();
     }
 
-    /// Reads a user's purses of the newest build, and of the builds whose deadline is not long past.
-    async fn read_shown<'a>(
-        &self,
-        mandates: &'a [Mandate],
-        login: &Login,
-    ) -> Result<Vec<(&'a Mandate, Purse)>, PayoutFailure> {
+    /// Chooses the mandates of the newest build, and of the builds whose deadline is not long past.
+    fn shown<'a>(&self, mandates: &'a [Mandate]) -> Vec<&'a Mandate> {
         let now = self.clock.now();
         let is_recent = |mandate: &&Mandate| now < mandate.terms().deadline_ms.plus(SHOWN_FOR);
         let earlier = mandates.iter().skip(1).filter(is_recent);
-        let shown = mandates.first().into_iter().chain(earlier).take(BUILDS_MAX).collect();
-        self.read(shown, login).await
+        mandates.first().into_iter().chain(earlier).take(BUILDS_MAX).collect()
     }
 
     /// Reads the purses that a user has under these mandates.
@@ -194,11 +201,21 @@ impl Purses {
         &self,
         mandates: Vec<&'a Mandate>,
         login: &Login,
+        reader: Reader,
     ) -> Result<Vec<(&'a Mandate, Purse)>, PayoutFailure> {
         let ids: Vec<PurseId> =
             mandates.iter().map(|mandate| PurseId::of(mandate.terms().build, login)).collect();
-        let _places = self.take_places(ids.iter().copied())?;
-        let read = store::purses(&*self.kv, &ids).await;
+        let read = match reader {
+            Reader::List => {
+                let places = self.take_places(ids.iter().copied())?;
+                self.own_calls.fetch_add(places.len() as u64, Ordering::Relaxed);
+                store::purses(&*self.kv, &ids).await
+            }
+            Reader::Look => {
+                let stored = self.reads.read(ids.iter().map(|id| id.key()).collect()).await;
+                stored.map_err(StoreError::from).and_then(|stored| store::decode_all(&ids, stored))
+            }
+        };
         let read = read.inspect_err(|error| tracing::warn!(%error, "cannot read a user's purses"));
         let purses = read.map_err(|_| PayoutFailure::Unavailable)?;
         Ok(mandates.into_iter().zip(purses).filter_map(|(mandate, purse)| Some((mandate, purse?))).collect())

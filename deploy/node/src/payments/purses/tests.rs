@@ -18,6 +18,7 @@ use ticket::sign::SigningKey;
 use world::clock::ManualClock;
 
 use super::*;
+use crate::payments::reads::GROUP_READS_MAX;
 
 const BUILD: BuildId = BuildId([1; 16]);
 const NEXT_BUILD: BuildId = BuildId([2; 16]);
@@ -50,8 +51,9 @@ impl Scene {
         let kv = LocalKv::with(BOOKS, 2);
         let faults = Injector::default();
         let clock = Arc::new(ManualClock::at(START));
-        let seen = Arc::new(kv.through(faults.clone()));
-        let purses = Purses::new(seen, Arc::<ManualClock>::clone(&clock), Settings::new(backend));
+        let seen: Arc<dyn Kv> = Arc::new(kv.through(faults.clone()));
+        let reads = ReadBatcher::new(Arc::clone(&seen));
+        let purses = Purses::new(seen, reads, Arc::<ManualClock>::clone(&clock), Settings::new(backend));
         let scene = Scene { kv, faults, clock, purses };
         scene.mandate(BUILD, None).await;
         scene.release(BUILD, fen).await;
@@ -129,7 +131,7 @@ impl Scene {
     }
 
     async fn progress(&self, packets: u64) -> Vec<(&'static str, Option<u64>)> {
-        let shares = self.purses.shares(BUILD, &USER).await.expect("shares");
+        let shares = self.purses.shares(BUILD, &USER, Reader::List).await.expect("shares");
         let told = |serial| {
             let share = shares.get(packet(BUILD, serial));
             (Progress::of(RowState::Credited, share).name(), share.map(|share| share.paid.get()))
@@ -307,14 +309,14 @@ async fn books_that_fail_are_unavailable_and_not_empty() {
     scene.shown().await;
     scene.faults.set(Some(Fault::Unavailable));
     assert_eq!(scene.purses.show(&USER).await, Err(PayoutFailure::Unavailable));
-    assert!(scene.purses.shares(BUILD, &USER).await.is_none());
+    assert!(scene.purses.shares(BUILD, &USER, Reader::List).await.is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_list_does_not_wait_for_a_purse_that_stalls() {
     let scene = Scene::new(Backend::Wallet, &[88]).await;
     scene.faults.stall_reads();
-    assert!(scene.purses.shares(BUILD, &USER).await.is_none());
+    assert!(scene.purses.shares(BUILD, &USER, Reader::List).await.is_none());
 }
 
 #[tokio::test(start_paused = true)]
@@ -326,10 +328,22 @@ async fn users_whose_purses_stall_leave_places_to_those_of_other_groups() {
         let is_there = |login: &Login| data_group(&PurseId::of(BUILD, login).to_bytes(), 2) == group;
         (0..).map(|user| Login::from(UserId(user))).find(is_there).expect("there are many")
     });
-    let mut waiting: Vec<_> = (0..GROUP_LISTS_MAX).map(|_| Box::pin(scene.purses.show(&same))).collect();
+    let mut waiting: Vec<_> = (0..GROUP_READS_MAX).map(|_| Box::pin(scene.purses.show(&same))).collect();
     assert!(waiting.iter_mut().all(|view| view.now_or_never().is_none()));
     assert_eq!(scene.purses.show(&same).now_or_never(), Some(Err(PayoutFailure::Unavailable)));
     assert_eq!(scene.purses.show(&other).now_or_never(), None, "it has a place, and waits");
+}
+
+#[tokio::test(start_paused = true)]
+async fn few_lists_and_withdrawals_wait_for_a_group_that_stalls() {
+    let scene = Scene::new(Backend::Wallet, &[88]).await;
+    scene.shown().await;
+    scene.faults.stall_reads();
+    let login = Login::from(UserId(1));
+    let mut waiting: Vec<_> = (0..GROUP_LISTS_MAX).map(|_| Box::pin(scene.purses.withdraw(&login))).collect();
+    assert!(waiting.iter_mut().all(|view| view.now_or_never().is_none()));
+    assert_eq!(scene.purses.withdraw(&login).now_or_never(), Some(Err(PayoutFailure::Unavailable)));
+    assert!(matches!(scene.purses.shares(BUILD, &login, Reader::List).now_or_never(), Some(None)));
 }
 
 #[tokio::test]
