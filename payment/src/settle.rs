@@ -13,6 +13,9 @@
 //!
 //! One settler serves the active event and the past ones that are not refunded, because they share the queue.
 //!
+//! A batch mostly waits for disks and lines. So while the queue has a backlog, several are under way at once. They
+//! share no message, because the queue leases each to one.
+//!
 //! A message whose command got no answer is delivered again, and the books then report what they hold.
 //!
 //! Invariant: a message is acked only after the books have answered for it. A delivery counts as failed only
@@ -38,7 +41,9 @@ use ticket::id::{BatchId, BuildId};
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
 use ticket::user::NameKey;
+use tokio::sync::watch;
 use world::Clock;
+use world::background::stop_of;
 use world::mutant::{Mutant, armed};
 
 use crate::counters::Counters;
@@ -51,11 +56,13 @@ use served::Served;
 const _: () = assert!(4 + 8 + queue::limits::BODY_LEN_MAX <= DATA_VALUE_BYTES_MAX);
 
 /// Openings in one batch. They are split over all data groups, so a smaller one would make small log entries.
-const BATCH_MAX: usize = queue::limits::BATCH_LEN_MAX;
+pub const BATCH_MAX: usize = queue::limits::BATCH_LEN_MAX;
+/// Batches under way during a backlog. Together they stay below what a partition leases to one address.
+pub const BATCHES_MAX: usize = 4;
 /// Length of a lease: users whose openings a settler held when its zone died wait this long for their money.
 const LEASE: Duration = Duration::from_secs(10);
 /// Time after which a batch is returned to the queue, so that an outage ends in a nack instead of an expired
-/// lease. Openings in healthy data groups are settled meanwhile, but the next batch waits this long too.
+/// lease. Openings in healthy data groups are settled meanwhile, until the returned ones fill the queue's window.
 const SETTLED_WITHIN: Duration = Duration::from_secs(7);
 const _: () = assert!(CALL_DEADLINE.as_secs() < SETTLED_WITHIN.as_secs());
 /// Reads that look for a data group with a leader.
@@ -94,6 +101,11 @@ pub struct Settler {
     /// messages are not leased and returned over and over during an outage.
     doubtful: AtomicBool,
     denied: AtomicBool,
+    batch_max: usize,
+    /// True if the last lease was so large that more messages probably wait.
+    has_backlog: watch::Sender<bool>,
+    /// Receipts of the batches under way, for the mutant that acks them early.
+    under_way: Mutex<Vec<Bytes>>,
 }
 
 impl Settler {
@@ -122,7 +134,16 @@ impl Settler {
             failures,
             doubtful,
             denied,
+            batch_max: BATCH_MAX,
+            has_backlog: watch::Sender::new(false),
+            under_way: Mutex::default(),
         }
+    }
+
+    /// Makes batches smaller, so that a test's few openings are a backlog.
+    #[must_use]
+    pub fn with_batch_max(self, batch_max: usize) -> Settler {
+        Settler { batch_max, ..self }
     }
 
     /// Settles the openings of one more build from the next batch on.
@@ -170,40 +191,77 @@ impl Settler {
         amount.filter(|_| served.has_begun(opening.slot, self.clock.now()))
     }
 
-    /// Settles batches until `stop` resolves; finishes the batch it has begun.
+    /// Settles batches until `stop` resolves; finishes the batches that it has begun.
     pub async fn run(&self, stop: impl Future<Output = ()>) {
-        let mut stop = std::pin::pin!(stop);
+        let (stopping, stopped) = watch::channel(false);
+        let announce = async {
+            stop.await;
+            stopping.send_replace(true);
+        };
+        let helpers = (1..BATCHES_MAX).map(|_| self.help(stopped.clone()));
+        tokio::join!(biased; announce, self.lead(stopped.clone()), join_all(helpers));
+    }
+
+    /// Takes one batch after the other.
+    async fn lead(&self, stopped: watch::Receiver<bool>) {
         loop {
-            // Only the wait for work is cut short by `stop`; a leased batch is finished.
-            let settled = self.settle_once().await;
-            if !matches!(settled, Ok((leased, acked)) if leased == acked) {
-                self.failures.fetch_add(1, Ordering::Relaxed);
-            }
-            let settled = settled.inspect_err(
-                |error| tracing::warn!(%error, "settlement failed, and will retry after a pause"),
-            );
-            let denied = matches!(
-                settled,
-                Err(SettleError::Queue(QueueError::Denied(_)) | SettleError::Kv(KvError::Denied(_)))
-            );
-            self.denied.store(denied, Ordering::Relaxed);
-            let pause = match settled {
-                Ok((leased, _)) => gather_after(leased),
-                Err(_) if denied => DENIED_PAUSE,
-                Err(_) => NACK_DELAY,
-            };
+            let pause = self.take_turn().await;
             tokio::select! {
                 biased;
-                () = &mut stop => return,
+                () = stop_of(stopped.clone()) => return,
                 () = tokio::time::sleep(pause) => {}
             }
         }
+    }
+
+    /// Does the same while there is a backlog.
+    async fn help(&self, stopped: watch::Receiver<bool>) {
+        let mut has_backlog = self.has_backlog.subscribe();
+        let mut pause = Duration::ZERO;
+        loop {
+            let is_needed = async {
+                tokio::time::sleep(pause).await;
+                has_backlog.wait_for(|has_backlog| *has_backlog).await.map(drop)
+            };
+            tokio::select! {
+                biased;
+                () = stop_of(stopped.clone()) => return,
+                _ = is_needed => pause = self.take_turn().await,
+            }
+        }
+    }
+
+    /// Settles one batch, notes the outcome, and returns the pause before the next.
+    async fn take_turn(&self) -> Duration {
+        let settled = self.settle_once().await;
+        if !matches!(settled, Ok((leased, acked)) if leased == acked) {
+            self.failures.fetch_add(1, Ordering::Relaxed);
+        }
+        let denied = matches!(
+            settled,
+            Err(SettleError::Queue(QueueError::Denied(_)) | SettleError::Kv(KvError::Denied(_)))
+        );
+        self.denied.store(denied, Ordering::Relaxed);
+        match settled {
+            Ok((leased, _)) if self.is_backlog(leased) => Duration::ZERO,
+            Ok((leased, _)) => gather_after(leased),
+            Err(error) => {
+                tracing::warn!(%error, "settlement failed, and will retry after a pause");
+                self.has_backlog.send_replace(false);
+                if denied { DENIED_PAUSE } else { NACK_DELAY }
+            }
+        }
+    }
+
+    fn is_backlog(&self, leased: usize) -> bool {
+        leased >= self.batch_max.div_ceil(2)
     }
 
     /// Takes one batch. Returns the numbers of messages leased and acked.
     pub(crate) async fn settle_once(&self) -> Result<(usize, usize), SettleError> {
         let builds = self.builds.lock().clone();
         let Some(any) = builds.first() else {
+            self.has_backlog.send_replace(false);
             tokio::time::sleep(WAIT).await;
             return Ok((0, 0));
         };
@@ -213,16 +271,22 @@ impl Settler {
             select_ok(funds.map(|fund| self.kv.read(vec![fund]))).await?;
             self.doubtful.store(false, Ordering::Relaxed);
         }
-        let deliveries = self.queue.lease(BATCH_MAX, LEASE, WAIT).await?;
+        let deliveries = self.queue.lease(self.batch_max, LEASE, WAIT).await?;
         let leased = deliveries.len();
+        self.has_backlog.send_replace(self.is_backlog(leased));
         if leased == 0 {
             return Ok((0, 0));
         }
         if armed(Mutant::AckBeforeRow) {
             self.ack(deliveries.iter().map(|delivery| delivery.receipt.clone()).collect()).await;
         }
-        self.doubtful.store(true, Ordering::Relaxed);
+        if armed(Mutant::OtherBatchAcked) {
+            self.under_way.lock().extend(deliveries.iter().map(|delivery| delivery.receipt.clone()));
+        }
         let settled = tokio::time::timeout(SETTLED_WITHIN, self.settle(&builds, &deliveries)).await;
+        if !matches!(settled, Ok(Ok(_))) {
+            self.doubtful.store(true, Ordering::Relaxed);
+        }
         let none = || vec![Err(NackCause::Outage); leased];
         let (outcomes, failure) = match settled {
             Ok(Ok(outcomes)) => (outcomes, None),
@@ -236,6 +300,11 @@ impl Settler {
                 Ok(()) => done.push(delivery.receipt),
                 Err(cause) => left.push((delivery.receipt, cause)),
             }
+        }
+        if armed(Mutant::OtherBatchAcked) {
+            let mut others = std::mem::take(&mut *self.under_way.lock());
+            others.retain(|receipt| left.iter().all(|(own, _)| own != receipt));
+            self.ack(others).await;
         }
         let acked = self.ack(done).await;
         // Best effort: a lease that is not given back runs out.
@@ -254,11 +323,11 @@ impl Settler {
     }
 }
 
-/// Returns the time for which openings accumulate after a batch. Whatever its size, a batch costs a lease and a log
+/// Returns the time for which openings accumulate after a small batch. Whatever its size, a batch costs a lease and a log
 /// entry in each partition, and a read of the key list and a log entry in each data group. So the faster openings
 /// arrive, the more a pause saves, until there is a backlog.
 fn gather_after(leased: usize) -> Duration {
-    if leased == 0 || leased >= BATCH_MAX / 2 {
+    if leased == 0 {
         return Duration::ZERO;
     }
     (GATHER_PER_OPENING * leased as u32).clamp(GATHER_MIN, GATHER_MAX)

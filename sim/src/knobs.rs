@@ -47,6 +47,8 @@ pub enum Purpose {
     Batches = 40,
     /// The choice whether users have allowances; 1 is added for their logins.
     Allowances = 63,
+    /// The choice whether a run is narrow.
+    Narrow = 70,
     /// Lives of followers; 1 is added for the pause of payouts.
     Follower = 20,
     /// The steps of a week; 1 is added for their particulars.
@@ -101,6 +103,7 @@ const ALLOWANCES_ONE_IN: u32 = 3;
 pub const DEFAULT_ALLOWANCE: u32 = 2;
 /// In one seed of this many, the queue begins to store batches amid the faults.
 const LATE_BATCHES_ONE_IN: u32 = 3;
+const NARROW_ONE_IN: u32 = 3;
 const AMENDED_ONE_IN: u32 = 4;
 /// Slots of an amended event, unless I14 judges it: enough that several are still to come.
 const AMENDED_SLOTS: u32 = 5;
@@ -209,6 +212,14 @@ pub struct Knobs {
     pub batches_from_ms: Option<u64>,
     /// True if many users open packets at random moments, and the queue's work for them is counted.
     pub steady_opens: bool,
+    /// True if the queue's window, a settler's batch and a payer's shard are so small that the run's load exceeds
+    /// them, as a large event exceeds the real ones.
+    pub is_narrow: bool,
+}
+
+/// Chooses [`Knobs::is_narrow`].
+pub(crate) fn is_narrow(seed: u64) -> bool {
+    stream(seed, Purpose::Narrow, 0).random_ratio(1, NARROW_ONE_IN)
 }
 
 impl Knobs {
@@ -223,6 +234,7 @@ impl Knobs {
         let may_limit = knobs.scenario == Scenario::Event && knobs.flow.is_none();
         knobs.allowances =
             may_limit && stream(seed, Purpose::Allowances, 0).random_ratio(1, ALLOWANCES_ONE_IN);
+        knobs.is_narrow = is_narrow(seed);
         let mut upgrade = stream(seed, Purpose::Batches, 0);
         if upgrade.random_ratio(1, LATE_BATCHES_ONE_IN) {
             knobs.batches_from_ms = Some(upgrade.random_range(SET_SLOTS_FROM_MS..knobs.safety_ms));
@@ -294,6 +306,7 @@ impl Knobs {
             allowances: false,
             batches_from_ms: None,
             steady_opens: false,
+            is_narrow: false,
         }
     }
 

@@ -40,6 +40,7 @@ mod stage;
 mod target;
 mod topology;
 pub mod trace;
+mod tuning;
 mod week;
 
 pub use drill::Drill;

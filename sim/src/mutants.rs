@@ -5,6 +5,7 @@
 //!
 //! Invariant: a preset has amendments and moves only if it asks for them. The seed decides everything else.
 
+use ticket::money::Fen;
 use world::ZoneId;
 use world::mutant::Mutant;
 
@@ -61,6 +62,13 @@ fn pay_at_once(knobs: &mut Knobs) {
     knobs.payouts = Payouts::PLAIN;
     // Users keep winning, so payers have work throughout.
     knobs.claims_per_user = 50;
+}
+
+/// Keeps several batches under way at each settler, and gives the payers two shards.
+fn narrow(knobs: &mut Knobs) {
+    pay_at_once(knobs);
+    knobs.is_narrow = true;
+    knobs.data_groups = 2;
 }
 
 /// Lets the operator change the rules. I14 is then off, because it expects the planned pace.
@@ -158,6 +166,13 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
         M::AllowanceIgnored | M::AllowanceNotCountersigned => Preset::new(EVENT, &[], give_allowances),
         M::RangeAckedPastFailure => Preset::new(QUEUE, &[], as_drawn),
         M::EnqueueBeforeSync => Preset::new(QUEUE, &[(Class::Amnesia, 6)], as_drawn),
+        M::OtherBatchAcked => {
+            Preset::new(EVENT, &[(Class::Backlog, 4), (Class::Crash, 6), (Class::Partition, 6)], narrow)
+        }
+        M::DailyLimitPerShard => Preset::new(EVENT, &[], |knobs| {
+            narrow(knobs);
+            knobs.payouts.limits.daily = Some(Fen::new(8_000));
+        }),
         M::RefundOverlooksBatch => Preset::week(&[AddNode, WinHalf, Straggle]),
         M::BacklogIgnored => Preset::new(EVENT, &[], crowd_in_b),
         // The failing orders are repeated while the snapshots are saved.

@@ -20,17 +20,13 @@ use judge::device_faults::CrashChance;
 use judge::oracles::i1_minting::Plan;
 use kvsvr::api::Kv;
 use kvsvr::client::{Client, ClientConfig};
-use node::assembly::Tuning;
-use payment::payout::payer;
 use payment::payout::settings::{Backend, Limits, Settings};
 use queue::api::Queue;
-use queue::partition::PartitionConfig;
-use replica::config::ReplicaConfig;
 use ticket::sign::SigningKey;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use world::background::spawn;
-use world::{GroupId, NodeId, UnixMs};
+use world::{GroupId, NodeId};
 
 use crate::editions::KnownEdition;
 use crate::env::clock::SimClock;
@@ -56,6 +52,7 @@ use crate::issue_recorder;
 use crate::knobs::{Knobs, Purpose, Scenario, stream};
 use crate::run_state::RunState;
 use crate::schedule::{Build, Kind, Order, Schedule, TicketDamage};
+use crate::tuning::tuning;
 
 const TICK: Duration = Duration::from_millis(1);
 /// More segments than ever wait on one connection.
@@ -70,12 +67,6 @@ const BURST_PRODUCERS_MAX: u32 = 12;
 const BURST_PRODUCERS_FROM: u32 = 1_000;
 /// Time that a client of one node waits for that node to lead.
 const PINNED_DEADLINE: Duration = Duration::from_millis(400);
-/// A payer's pauses, shortened from minutes and days to fit a run.
-const PAYER_PAUSES: payer::Tuning = payer::Tuning {
-    after_refusal: Duration::from_millis(1_500),
-    retry_max: Duration::from_secs(2),
-    poll_max: Duration::from_secs(3),
-};
 
 pub struct Stage {
     pub sim: turmoil::Sim<'static>,
@@ -234,25 +225,6 @@ fn payout_settings(limits: Limits) -> Settings {
         maximum_fen: limits.maximum,
         daily_limit_fen: limits.daily,
         ..Settings::new(Backend::Wallet)
-    }
-}
-
-pub(crate) fn tuning(knobs: &Knobs) -> Tuning {
-    let replica = ReplicaConfig {
-        snapshot_every_entries: knobs.snapshot_every,
-        keep_entries: knobs.keep_entries,
-        ..ReplicaConfig::default()
-    };
-    let high_water_messages = knobs.high_water / u64::from(knobs.partitions);
-    let partition = PartitionConfig { high_water_messages, ..PartitionConfig::default() };
-    let batches_from = knobs.batches_from_ms.map(|ms| UnixMs(EPOCH_MS + ms));
-    Tuning {
-        replica,
-        partition,
-        batches_from,
-        page_bytes: knobs.page_bytes,
-        payer: PAYER_PAUSES,
-        provider: None,
     }
 }
 

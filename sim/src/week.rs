@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use admin::config::Raft;
 use futures_util::FutureExt;
-use node::assembly::Tuning;
 use parking_lot::Mutex;
+use payment::payout::payer;
 use rand::RngExt;
 use ticket::sign::SigningKey;
 use tokio::sync::mpsc;
@@ -88,6 +88,7 @@ fn knobs(seed: u64) -> Knobs {
         packets: [24; 3],
         users: 12,
         amended: true,
+        is_narrow: crate::knobs::is_narrow(seed),
         ..Knobs::plain(seed, Scenario::Week)
     }
 }
@@ -100,7 +101,8 @@ impl Week {
         let has_store = steps.contains(&Step::Stored);
         cluster.backup = has_store.then(store::settings);
         // Days pass, so payers keep their real pauses.
-        let tuning = Tuning { payer: Default::default(), ..stage::tuning(&knobs) };
+        let mut tuning = crate::tuning::tuning(&knobs);
+        tuning.payer = payer::Tuning { shard_rate: tuning.payer.shard_rate, ..payer::Tuning::default() };
         let state: Arc<RunState> = Arc::default();
         let mut sim = stage::simulation(seed, &knobs, TICK);
         let mut sites = BTreeMap::new();

@@ -18,7 +18,7 @@
 //!   hongbao/boot/<node>                BootRecord    starts of a node, ever: part of every seal nonce
 //!   hongbao/issuer/<build>/<node>/<boot epoch>       IssuerRecord  verifies the process's journal, written once
 //!   hongbao/endorsed/<build>/<endorsement>           a node vouches for such a key: `keys/endorsement.rs`
-//!   hongbao/payout/<build>, hongbao/payer            mandates, and the payers' lease: crate `payment`
+//!   hongbao/payout/<build>, hongbao/payer[/<shard>]  mandates, and the payers' leases: crate `payment`
 //!   hongbao/nodes                                    nodes that were added or removed: crate `admin`
 //!   hongbao/journal, people, approval                who may do what, and who did: crate `admin`
 //!   hongbao/claim/<build tag>/<slot>/<file>/<from>/<generation>            ClaimRecord   written once

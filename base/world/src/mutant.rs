@@ -208,6 +208,10 @@ mutants! {
     ReleaseWithoutSnapshot = "release-without-snapshot",
     /// The backup store gets no holds from the cluster.
     HoldsNotLogged = "holds-not-logged",
+    /// A settler that has finished one batch acks the others that are under way, too.
+    OtherBatchAcked = "other-batch-acked",
+    /// Each shard of the payers has the whole daily limit to itself.
+    DailyLimitPerShard = "daily-limit-per-shard",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

@@ -116,7 +116,8 @@ impl Running {
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);
         let mirror = Mirror::new(id, &FOLLOWED_RECORDS, settings.access.poll);
-        let payments = Payments::new((kv.clone(), mirror.clone()), queue, clock(), store.clone());
+        let batch_max = environment.tuning.settler_batch;
+        let payments = Payments::new((kv.clone(), mirror.clone()), queue, clock(), store.clone(), batch_max);
         // Before the access role takes up the last tickets, which only one start may read.
         let ports = Ports::bind(&*environment.net, &node, &cluster).await?;
         let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);

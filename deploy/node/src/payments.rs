@@ -31,7 +31,7 @@ use kvsvr::api::Kv;
 use parking_lot::Mutex;
 use payment::events::is_refunded;
 use payment::open::decide::Code;
-use payment::settle::Settler;
+use payment::settle::{BATCH_MAX, Settler};
 use queue::client::QueueClient;
 use ticket::allowance::Participant;
 use ticket::control::{EVENT_KEY, EventRecord, EventState};
@@ -86,6 +86,7 @@ pub struct Payments {
     purses: OnceLock<Option<Purses>>,
     lanes: ArcSwap<Lanes>,
     settler: ArcSwapOption<Settler>,
+    batch_max: usize,
     /// Reason for a node to wait that opens or settles; `None` if it can.
     waits_for: Mutex<Option<&'static str>>,
     paused: AtomicBool,
@@ -115,6 +116,7 @@ impl Payments {
         queue: Arc<QueueClient>,
         clock: Arc<dyn Clock>,
         store: Arc<TicketStore>,
+        batch_max: Option<usize>,
     ) -> Arc<Payments> {
         let sponsors = ArcSwapOption::empty();
         let settler = ArcSwapOption::empty();
@@ -138,6 +140,7 @@ impl Payments {
             purses: OnceLock::new(),
             lanes: ArcSwap::default(),
             settler,
+            batch_max: batch_max.unwrap_or(BATCH_MAX),
             waits_for,
             paused,
             ended,

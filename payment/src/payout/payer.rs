@@ -9,6 +9,8 @@
 //! The four run side by side, so a slow order holds up no other. Everything in memory can be lost: the books
 //! and the back end know all that matters.
 //!
+//! At high rates, each `shard` of the data groups has these four to itself, in a task of its own.
+//!
 //! Invariants: an order is stored before it is sent. Only the back end's final answer for an id concludes an
 //! order. Two payers at once send the same ids with the same contents, so the lease only guards the rate.
 
@@ -18,6 +20,7 @@ mod budget;
 mod daily_limit;
 mod decide;
 mod gate;
+mod history;
 mod inquire;
 pub mod lease;
 mod observe;
@@ -25,52 +28,116 @@ mod pace;
 mod pick;
 mod prepare;
 mod schedule;
+mod shard;
 mod shared;
 mod survey;
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
+use self::lease::LEASE_FOR;
+use self::shard::Shard;
+pub use self::shard::shard_count;
 use self::shared::Shared;
-pub use self::shared::{Counts, FinanceKeys, PayerParts, PayerStatus, Tuning};
+pub use self::shared::{Counts, FinanceKeys, PayerParts, PayerStatus, SHARD_RATE, Tuning};
 use super::mandate::Terms;
 use super::provider::{Answer, Transfer};
+use super::store;
+
+const LOOK_FOR_UPGRADE_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct Payer(Arc<Shared>);
+pub struct Payer {
+    /// The payer of all groups. It rests while shards pay.
+    whole: Arc<Shared>,
+    /// Empty unless the rate needs several.
+    shards: Arc<[Arc<Shared>]>,
+}
 
 impl Payer {
     pub fn new(parts: PayerParts) -> Payer {
-        Payer(Arc::new(Shared::new(parts)))
+        let count = shard_count(&parts.limits, parts.kv.data_groups(), parts.tuning.shard_rate);
+        let shard = |number| Arc::new(Shared::new(parts.clone(), Shard { number, count }));
+        let shards = (0..count).filter(|_| count > 1).map(shard).collect();
+        Payer { whole: Arc::new(Shared::new(parts, Shard::WHOLE)), shards }
     }
 
     pub fn status(&self) -> PayerStatus {
-        self.0.status()
+        self.shards.iter().map(|shard| shard.status()).fold(self.whole.status(), PayerStatus::merged)
     }
 
     /// Asks what became of an order, also during a pause and after the deadline. It sends nothing. The answer
     /// is `Paused` if this payer's back end is not the one of the terms.
     pub async fn ask(&self, terms: &Terms, transfer: &Transfer) -> Answer {
-        inquire::ask(&self.0, terms, transfer).await
+        inquire::ask(&self.whole, terms, transfer).await
     }
 
     /// Pays until the future is dropped, which is safe at any moment.
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let shared = &*self.0;
-            shared.forget().await;
-            let (jobs, waiting) = mpsc::channel(shared.batch_len());
-            let (outcomes, ended) = mpsc::channel(shared.batch_len());
-            tokio::join!(
-                survey::run(shared),
-                prepare::run(shared, jobs),
-                attempt::run(shared, waiting, outcomes),
-                book::run(shared, ended)
-            );
+            if self.shards.is_empty() {
+                return pay(Arc::clone(&self.whole)).await;
+            }
+            self.pay_whole_until_upgraded().await;
+            let mut shards: JoinSet<()> = self.shards.iter().cloned().map(pay).collect();
+            if let Some(Err(ended)) = shards.join_next().await
+                && let Ok(panic) = ended.try_into_panic()
+            {
+                resume_unwind(panic);
+            }
         })
     }
+
+    /// Pays all groups under one lease for as long as a node may run version 0.3.0, which knows no other.
+    async fn pay_whole_until_upgraded(&self) {
+        if self.is_upgraded().await {
+            return;
+        }
+        let upgraded = async {
+            while !self.is_upgraded().await {
+                sleep(LOOK_FOR_UPGRADE_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = upgraded => {}
+            () = pay(Arc::clone(&self.whole)) => {}
+        }
+        self.whole.retire().await;
+        // Another payer may still use the whole rate.
+        sleep(LEASE_FOR).await;
+    }
+
+    async fn is_upgraded(&self) -> bool {
+        loop {
+            match store::knows_cash(&*self.whole.parts.kv).await {
+                Ok(is_upgraded) => return is_upgraded,
+                Err(error) => tracing::warn!(%error, "the payer cannot read the nodes' version; retrying"),
+            }
+            sleep(LOOK_FOR_UPGRADE_EVERY).await;
+        }
+    }
+}
+
+fn pay(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let shared = &*shared;
+        shared.forget().await;
+        let (jobs, waiting) = mpsc::channel(shared.batch_len());
+        let (outcomes, ended) = mpsc::channel(shared.batch_len());
+        tokio::join!(
+            survey::run(shared),
+            prepare::run(shared, jobs),
+            attempt::run(shared, waiting, outcomes),
+            book::run(shared, ended)
+        );
+    })
 }
 
 #[cfg(test)]

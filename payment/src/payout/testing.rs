@@ -20,7 +20,7 @@ use world::{Clock, UnixMs};
 use super::command::PurseCommand;
 use super::id::{OrderId, PurseId};
 use super::mandate::{Mandate, Terms, mandate_key};
-use super::payer::{Payer, PayerParts, Tuning};
+use super::payer::{Payer, PayerParts, SHARD_RATE, Tuning};
 use super::provider::{Answer, Provider, Transfer};
 use super::purse::hold::{Hold, Review};
 use super::purse::{Credit, Purse, Release};
@@ -108,6 +108,7 @@ pub struct WalletState {
     pub orders: BTreeMap<OrderId, (Transfer, Answer)>,
     /// Every send, with its time.
     pub sends: Vec<(Instant, Transfer)>,
+    pub questions: usize,
 }
 
 #[derive(Default)]
@@ -142,6 +143,7 @@ impl TestWallet {
 impl Provider for TestWallet {
     async fn ask(&self, transfer: &Transfer) -> Answer {
         tokio::time::sleep(Duration::from_millis(10)).await;
+        self.0.lock().questions += 1;
         match self.0.lock().orders.get(&transfer.id) {
             Some((_, Answer::Unconfirmed(_))) => Answer::Unconfirmed(None),
             Some((_, answer)) => answer.clone(),
@@ -187,6 +189,7 @@ pub struct Till {
     pub clock: Arc<TestClock>,
     pub mandate: Mandate,
     pub limits: Limits,
+    pub shard_rate: u32,
 }
 
 impl Till {
@@ -200,7 +203,14 @@ impl Till {
         let mandate = Mandate { format: FORMAT, signed, ceiling, paused: None, grants: Vec::new() };
         let kv = LocalKv::with(BOOKS, 3);
         let clock = Arc::new(TestClock(Instant::now()));
-        let till = Till { kv, wallet: Arc::default(), clock, mandate, limits: Limits::WALLET };
+        let till = Till {
+            kv,
+            wallet: Arc::default(),
+            clock,
+            mandate,
+            limits: Limits::WALLET,
+            shard_rate: SHARD_RATE,
+        };
         till.kv.put(store::UPGRADED_KEY.as_bytes(), b"{}").await.expect("no faults here");
         till.store_mandate().await;
         till
@@ -259,7 +269,7 @@ impl Till {
             provider: self.wallet.clone(),
             limits: self.limits,
             keys: Arc::new(|_| Some(finance_key().verifying_key())),
-            tuning: Tuning { after_refusal: 100 * SECOND, ..Tuning::default() },
+            tuning: Tuning { after_refusal: 100 * SECOND, shard_rate: self.shard_rate, ..Tuning::default() },
         })
     }
 

@@ -1,6 +1,8 @@
 //! What everybody after the settler relies on: one row, one credit or one explained rejection,
 //! whatever fails in between.
 
+mod pace;
+
 use kvsvr::api::ControlOp;
 use kvsvr::testing::{Fault, Injector};
 use proptest::prelude::*;
@@ -355,67 +357,6 @@ async fn a_slow_kv_ends_in_an_answer_before_the_lease_does() {
     assert_eq!(settler.settle_once().await, Ok((6, 0)));
     assert!(begun.elapsed() < LEASE);
     assert_eq!(scene.queue.stats().await.expect("stats").in_flight, 0, "all were given back");
-}
-
-#[tokio::test(start_paused = true)]
-async fn openings_that_trickle_in_are_settled_together() {
-    let scene = Scene::new().await;
-    let calls = Injector::default();
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let settler = scene.settler(calls.clone());
-    let openings = scene.test.openings(&MIXED);
-    let trickle = async {
-        for opening in &openings {
-            scene.enqueue(&[*opening]).await;
-            tokio::time::sleep(GATHER_MIN / 10).await;
-        }
-        while !scene.queue.drained() {
-            tokio::time::sleep(GATHER_MIN / 10).await;
-        }
-        let _ = stop.send(());
-    };
-    tokio::join!(settler.run(async { drop(stopped.await) }), trickle);
-    // Four for the first opening, and four for all others.
-    assert!(calls.calls() < 15, "{} calls for {} openings", calls.calls(), MIXED.len());
-    scene.audit(&openings);
-}
-
-/// Checks the calls of three settlers while openings arrive steadily. A batch takes a lease, a write and an ack.
-async fn check_calls_under_load(opens_per_s: u64) {
-    const SECONDS: u64 = 2;
-    const ARRIVALS_PER_S: u64 = 100;
-    const CALLS_PER_S_MAX: u64 = 40;
-    let scene = Scene::new().await;
-    let calls = Injector::default();
-    let settlers = [(); 3].map(|()| scene.settler(calls.clone()));
-    let opening = scene.test.opening(1, 1).encode();
-    let crowd = async {
-        for user in 1..=SECONDS * opens_per_s {
-            scene.queue.force(&user.to_be_bytes(), &opening);
-            if user.is_multiple_of(opens_per_s / ARRIVALS_PER_S) {
-                tokio::time::sleep(Duration::from_millis(1_000 / ARRIVALS_PER_S)).await;
-            }
-        }
-    };
-    let end = Duration::from_secs(SECONDS) + GATHER_MAX;
-    tokio::join!(crowd, join_all(settlers.iter().map(|settler| settler.run(tokio::time::sleep(end)))));
-    assert!(scene.queue.drained());
-    assert!(calls.calls() <= SECONDS * CALLS_PER_S_MAX, "{} calls", calls.calls());
-}
-
-#[tokio::test(start_paused = true)]
-async fn at_500_opens_a_second_twelve_opens_share_a_settlers_call() {
-    check_calls_under_load(500).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn at_2000_opens_a_second_fifty_opens_share_a_settlers_call() {
-    check_calls_under_load(2_000).await;
-}
-
-#[test]
-fn a_backlog_is_settled_without_a_pause() {
-    assert_eq!(gather_after(BATCH_MAX), Duration::ZERO);
 }
 
 proptest! {

@@ -1,4 +1,5 @@
-//! Records every purse that a replica writes to its state engine, and counts the queue's writes.
+//! Records every purse that a replica writes to its state engine, and counts the queue's writes. Since it stands
+//! before engines of both kinds, it also reports the stalls of their storage.
 //!
 //! Invariant: the evidence comes from the bytes that a node stores, not from a payer's reports. Replicas
 //! apply only committed entries, so whatever is recorded here is in the books for good.
@@ -32,7 +33,11 @@ pub struct Recorded {
 impl Storage for Recorded {
     fn open(&self, data_dir: &Path) -> Result<Engines, OpError> {
         let engines = self.storage.open(data_dir)?;
-        let state = Arc::new(PurseRecorder { engine: engines.state, shared: Arc::clone(&self.shared) });
+        let state = Arc::new(PurseRecorder {
+            engine: engines.state,
+            storage: self.storage.clone(),
+            shared: Arc::clone(&self.shared),
+        });
         Ok(Engines { state, ..engines })
     }
 
@@ -43,6 +48,7 @@ impl Storage for Recorded {
 
 struct PurseRecorder {
     engine: Arc<dyn Engine>,
+    storage: SimStorage,
     shared: Arc<RunState>,
 }
 
@@ -91,6 +97,10 @@ impl Engine for PurseRecorder {
 
     fn snapshot(&self) -> Arc<dyn View> {
         self.engine.snapshot()
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.storage.is_stalled()
     }
 
     fn check(&self) -> Result<(), EngineError> {

@@ -55,6 +55,8 @@ pub struct Tuning {
     pub batches_from: Option<UnixMs>,
     /// Page size for long ranges, overriding the ports' default.
     pub page_bytes: Option<usize>,
+    /// Openings in a settler's batch, overriding the default.
+    pub settler_batch: Option<usize>,
     pub payer: payer::Tuning,
     /// A back end for payers, in place of the one that `cluster.toml` names.
     pub provider: Option<Arc<dyn Provider>>,

@@ -36,7 +36,7 @@ use payment::keyspace::{REJECTED, ROW};
 use payment::payout::command::PurseCommand;
 use payment::payout::id::PURSES;
 use payment::payout::mandate::Scope;
-use payment::payout::payer::lease::{LEASE_KEY, Lease};
+use payment::payout::payer::lease::{LEASE_KEY, Lease, is_lease_key};
 use ticket::control::{ExposureRecord, decode};
 use ticket::id::BuildId;
 use ticket::keys::endorsement::ENDORSEMENT_PREFIX;
@@ -346,9 +346,9 @@ fn check_put(caller: &Subject, put: &PutRequest) -> Result<(), String> {
     if key.starts_with(ENDORSEMENT_PREFIX) && !put.value.is_empty() {
         return Err(format!("the record {key} must be empty"));
     }
-    if let Some(rest) = key.strip_prefix(LEASE_KEY) {
-        if !rest.is_empty() {
-            return Err(format!("{caller} may not write the record {key}: payers write only {LEASE_KEY}"));
+    if key.starts_with(LEASE_KEY) {
+        if !is_lease_key(&key) {
+            return Err(format!("{caller} may not write the record {key}: payers write only their leases"));
         }
         // While this one cannot be read, nobody is paid.
         decode::<Lease>(&key, &put.value).map_err(|error| error.to_string())?;

@@ -239,7 +239,7 @@ impl Payments {
                     settler.add(watches(), proofs);
                 } else {
                     let settler = Settler::new(kv(), queue(), watches(), proofs, Arc::clone(&self.clock));
-                    self.settler.store(Some(Arc::new(settler)));
+                    self.settler.store(Some(Arc::new(settler.with_batch_max(self.batch_max))));
                 }
                 tracing::info!(build = %record.build, "settling openings");
             }

@@ -49,22 +49,27 @@ fn without_leaders() -> Arc<Payments> {
     let kv = Client::new(net, ClientConfig::new(members, 2));
     let store = Arc::new(TicketStore::new(Arc::new(RealDisk), Path::new("unused"), node));
     let mirror = Mirror::new(node, &[], LOOK_EVERY);
-    Payments::new((Arc::new(kv), mirror), Arc::new(queue), Arc::new(SystemClock::new()), store)
+    Payments::new((Arc::new(kv), mirror), Arc::new(queue), Arc::new(SystemClock::new()), store, None)
 }
 
 /// Returns a settler for which a message waits, and whose KV fails as it is told.
-async fn settler(faults: &Injector) -> Arc<Settler> {
+async fn settler(faults: &Injector) -> (Arc<Settler>, Arc<LocalQueue>) {
     let build = BuildId([1; 16]);
     let clock = Arc::new(SystemClock::new());
     let kv = LocalKv::new(1);
-    let queue = LocalQueue::new(1, Arc::<SystemClock>::clone(&clock));
-    let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
-    let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
-    assert_eq!(queue.enqueue(vec![message]).await, [Ok(Enqueued::New)]);
+    let queue = Arc::new(LocalQueue::new(1, Arc::<SystemClock>::clone(&clock)));
+    enqueue(&queue, "first").await;
     let keys = watch::channel(Arc::new(OpenKeyring::locked(build, 1, KeyList::all(1)))).1;
     let watches = EventWatches { event: watch::channel(None).1, keys };
     let proofs = Proofs::new(ProofMaster::from_bytes([1; 32]), "gala", build);
-    Arc::new(Settler::new(Arc::new(kv.through(faults.clone())), Arc::new(queue), watches, proofs, clock))
+    let kv = Arc::new(kv.through(faults.clone()));
+    (Arc::new(Settler::new(kv, Arc::<LocalQueue>::clone(&queue), watches, proofs, clock)), queue)
+}
+
+async fn enqueue(queue: &LocalQueue, packet: &'static str) {
+    let [route, key, dedup_id] = ["user", packet, packet].map(Into::into);
+    let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
+    assert_eq!(queue.enqueue(vec![message]).await, [Ok(Enqueued::New)]);
 }
 
 #[tokio::test]
@@ -97,7 +102,7 @@ async fn a_node_that_may_not_settle_waits_for_the_right() {
     let payments = without_leaders();
     let faults = Injector::default();
     faults.set(Some(Fault::Denied));
-    let settler = settler(&faults).await;
+    let (settler, _) = settler(&faults).await;
     settler.run(std::future::ready(())).await;
     payments.settler.store(Some(settler));
     assert_eq!(payments.waits_for(), Some(RIGHT));
@@ -109,8 +114,11 @@ async fn a_settler_begins_anew_after_a_panic() {
     let faults = Injector::default();
     let mut settling = None;
     faults.panic_once();
-    payments.settler.store(Some(settler(&faults).await));
+    let (settler, queue) = settler(&faults).await;
+    payments.settler.store(Some(settler));
     payments.settle(&mut settling, true);
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    enqueue(&queue, "second").await;
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert!(0 < faults.calls(), "the call that panics is not counted, and no other one came");
     assert!(settling.is_some_and(|(_, task)| !task.is_finished()));

@@ -316,6 +316,18 @@ impl Attempt<'_> {
     }
 
     async fn check_earlier_orders(&mut self) -> Result<(), Outcome> {
+        let has_remembered = self.job.memory.final_orders > 0;
+        let checked = self.ask_about_earlier_orders().await;
+        if !has_remembered || !matches!(checked, Err(Outcome::Stopped(_))) {
+            return checked;
+        }
+        // A payment that it remembers may have come back since. Nobody is stopped by an old answer.
+        self.job.memory.final_orders = 0;
+        self.job.memory.paid = Fen::ZERO;
+        self.ask_about_earlier_orders().await
+    }
+
+    async fn ask_about_earlier_orders(&mut self) -> Result<(), Outcome> {
         let own = self.job.transfer.clone();
         for number in self.job.memory.final_orders..own.id.number {
             let id = own.id.purse.order(number);

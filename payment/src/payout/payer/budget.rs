@@ -8,11 +8,15 @@ use std::time::Duration;
 use kvsvr::api::{Kv, KvError};
 use ticket::money::Fen;
 use world::NodeId;
+use world::mutant::{Mutant, armed};
 
 use super::lease::Seen;
+use super::shard::Shard;
 
-/// A payer reserves this fraction of the daily limit at once. If it is lost, so is that part of the day.
+/// A payer's shards together reserve this fraction of the daily limit at once. If it is lost, so is that part of the day.
 const RESERVATIONS_PER_DAY: u64 = 200;
+/// The shard in whose lease all shards count.
+const COUNTING_SHARD: u32 = 0;
 /// Time for which a lease without room is not read again.
 const ROOM_KNOWN_FOR: Duration = Duration::from_secs(1);
 
@@ -57,7 +61,7 @@ impl Budget {
     pub async fn reserve(
         &mut self,
         kv: &dyn Kv,
-        node: NodeId,
+        (node, shard): (NodeId, Shard),
         fen: u64,
         limit: Fen,
         uptime: Duration,
@@ -67,10 +71,13 @@ impl Budget {
         if needed == 0 || (needed > room && uptime < known_until) {
             return Ok(needed.saturating_sub(room));
         }
-        let mut seen = Seen::read(kv, node).await?;
+        let mut seen = Seen::read(kv, node, shard.number).await?;
         // After a leap of the date, two payers can believe that they hold the lease. Both would count each order.
         if seen.lease.node != node {
             return Err(KvError::Unavailable(format!("{} has taken the lease", seen.lease.node)));
+        }
+        if shard.number != COUNTING_SHARD && !armed(Mutant::DailyLimitPerShard) {
+            seen = Seen::read(kv, node, COUNTING_SHARD).await?;
         }
         let reserved = if seen.lease.day < self.day { 0 } else { seen.lease.reserved.get() };
         let room = limit.get().saturating_sub(reserved);
@@ -78,7 +85,7 @@ impl Budget {
             self.room = (room, uptime + ROOM_KNOWN_FOR);
             return Ok(needed - room);
         }
-        let more = (limit.get() / RESERVATIONS_PER_DAY).clamp(needed, room);
+        let more = reservation(limit, shard).clamp(needed, room);
         seen.lease.day = seen.lease.day.max(self.day);
         seen.lease.reserved = Fen::new(reserved + more);
         if !seen.write(kv).await? {
@@ -106,13 +113,13 @@ impl Budget {
     pub async fn return_surplus(
         &mut self,
         kv: &dyn Kv,
-        node: NodeId,
+        (node, shard): (NodeId, Shard),
         limit: Option<Fen>,
     ) -> Result<(), KvError> {
-        if limit.is_none_or(|limit| self.unused <= limit.get() / RESERVATIONS_PER_DAY) {
+        if limit.is_none_or(|limit| self.unused <= reservation(limit, shard)) {
             return Ok(());
         }
-        let mut seen = Seen::read(kv, node).await?;
+        let mut seen = Seen::read(kv, node, COUNTING_SHARD).await?;
         // Given up first, because a write whose outcome is unknown may have returned it.
         let surplus = std::mem::take(&mut self.unused);
         if seen.lease.day != self.day {
@@ -125,4 +132,8 @@ impl Budget {
         }
         Ok(())
     }
+}
+
+fn reservation(limit: Fen, shard: Shard) -> u64 {
+    limit.get() / RESERVATIONS_PER_DAY / u64::from(shard.count)
 }

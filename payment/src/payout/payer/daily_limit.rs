@@ -24,7 +24,8 @@ pub(super) async fn count(shared: &Shared, amount: Fen) -> Result<Option<Share>,
     let mut budget = shared.budget.lock().await;
     let now = parts.clock.now();
     budget.turn_to(day_of(now));
-    let reserved = budget.reserve(&*parts.kv, parts.node, amount.get(), limit, shared.uptime()).await;
+    let reserved =
+        budget.reserve(&*parts.kv, (parts.node, shared.shard), amount.get(), limit, shared.uptime()).await;
     let lacking = reserved.map_err(|error| {
         tracing::warn!(%error, "the payer cannot count an order against the daily limit; retrying");
         NoRoom::Yet

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ticket::money::Fen;
 
+use super::history::{Confirmed, History};
 use crate::payout::id::PurseId;
 
 /// A queue of purses with the same kind of history.
@@ -92,6 +93,7 @@ struct Queue {
 pub(super) struct Schedule {
     entries: BTreeMap<PurseId, Entry>,
     lanes: BTreeMap<Lane, Queue>,
+    rested: History,
 }
 
 impl Schedule {
@@ -107,7 +109,10 @@ impl Schedule {
                 self.queue(memory.lane).waiting.remove(&(until, id));
                 self.set_due(id, until.min(now), memory.woken(now));
             }
-            None => self.set_due(id, now, Memory::default().woken(now)),
+            None => {
+                let Confirmed { orders: final_orders, paid } = self.rested.take(id);
+                self.set_due(id, now, Memory { final_orders, paid, ..Memory::default() }.woken(now));
+            }
         }
     }
 
@@ -156,8 +161,9 @@ impl Schedule {
                 return self.set_due(id, now, memory.woken(now));
             }
         }
-        if let Some(pause) = pause {
-            self.set_due(id, now.saturating_add(pause), memory);
+        match pause {
+            Some(pause) => self.set_due(id, now.saturating_add(pause), memory),
+            None => self.rested.keep(id, Confirmed { orders: memory.final_orders, paid: memory.paid }),
         }
     }
 
@@ -178,6 +184,16 @@ impl Schedule {
 
     pub fn has_handed_out(&self) -> bool {
         self.lanes.values().any(|queue| queue.handed_out > 0)
+    }
+
+    /// Limits the memory of purses that rest to the share of one of this many shards.
+    pub fn share_history(&mut self, shard_count: u32) {
+        self.rested.shard_count = shard_count as usize;
+    }
+
+    /// Frees the memory of purses that rest.
+    pub fn forget_rested(&mut self) {
+        self.rested = History::default();
     }
 
     pub fn is_empty(&self) -> bool {

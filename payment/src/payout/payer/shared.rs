@@ -18,11 +18,14 @@ use super::budget::Budget;
 use super::gate::Gate;
 use super::pace::Pace;
 use super::schedule::{Lane, Memory, Schedule};
+use super::shard::Shard;
 use crate::payout::id::PurseId;
 use crate::payout::mandate::Terms;
 use crate::payout::provider::Provider;
 use crate::payout::settings::{Backend, DAY, Limits, day_of};
 
+/// Orders a second beyond which payers divide the data groups. One task makes about as many.
+pub const SHARD_RATE: u32 = 2_500;
 const BATCH_LEN_MAX: usize = 512;
 /// Length from which a wait that the back end asked for is reported as a trouble.
 const LONG_WAIT: Duration = Duration::from_secs(60);
@@ -30,7 +33,7 @@ const LONG_WAIT: Duration = Duration::from_secs(60);
 /// Returns a build's `sign.pub` from the payer's own disk.
 pub type FinanceKeys = Arc<dyn Fn(BuildId) -> Option<VerifyingKey> + Send + Sync>;
 
-/// A payer's pauses. Only the simulator and tests change them.
+/// A payer's pauses and sizes. Only the simulator and tests change them.
 #[derive(Clone, Copy, Debug)]
 pub struct Tuning {
     /// Time from a refused or blocked order to the next attempt.
@@ -40,14 +43,22 @@ pub struct Tuning {
     /// Maximum time between two questions about an order that the back end or the user has to decide,
     /// and between two attempts at an order that keeps failing while others are paid.
     pub poll_max: Duration,
+    /// Orders a second of one shard.
+    pub shard_rate: u32,
 }
 
 impl Default for Tuning {
     fn default() -> Tuning {
-        Tuning { after_refusal: DAY, retry_max: Duration::from_secs(60), poll_max: Duration::from_secs(600) }
+        Tuning {
+            after_refusal: DAY,
+            retry_max: Duration::from_secs(60),
+            poll_max: Duration::from_secs(600),
+            shard_rate: SHARD_RATE,
+        }
     }
 }
 
+#[derive(Clone)]
 pub struct PayerParts {
     pub node: NodeId,
     pub kv: Arc<dyn Kv>,
@@ -78,11 +89,36 @@ pub struct Counts {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PayerStatus {
-    /// True while this payer holds the lease.
+    /// True while this payer holds a lease.
     pub is_active: bool,
     /// Reasons why it pays nobody, or nobody of some build. Each says what happened.
     pub troubles: Vec<String>,
     pub counts: Counts,
+}
+
+impl PayerStatus {
+    /// Adds the status of another shard of the same payer.
+    pub(super) fn merged(mut self, other: PayerStatus) -> PayerStatus {
+        self.is_active |= other.is_active;
+        for trouble in other.troubles {
+            if !self.troubles.contains(&trouble) {
+                self.troubles.push(trouble);
+            }
+        }
+        let Counts { paid, paid_fen, refused, waiting, blocked, unknown, throttled, paused, stopped } =
+            other.counts;
+        let counts = &mut self.counts;
+        counts.paid += paid;
+        counts.paid_fen = counts.paid_fen.saturating_add(paid_fen);
+        counts.refused += refused;
+        counts.waiting += waiting;
+        counts.blocked += blocked;
+        counts.unknown += unknown;
+        counts.throttled += throttled;
+        counts.paused += paused;
+        counts.stopped += stopped;
+        self
+    }
 }
 
 /// A build whose terms this payer has verified.
@@ -183,6 +219,7 @@ impl State {
 
 pub(super) struct Shared {
     pub parts: PayerParts,
+    pub shard: Shard,
     started: Instant,
     pub state: Mutex<State>,
     /// Also keeps this payer's own writes of the lease from conflicting.
@@ -192,7 +229,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub fn new(parts: PayerParts) -> Shared {
+    pub fn new(parts: PayerParts, shard: Shard) -> Shared {
+        let rate = shard.rate(parts.limits.rate);
         let state = State {
             builds: BTreeMap::new(),
             fresh_until: Duration::ZERO,
@@ -207,12 +245,19 @@ impl Shared {
             call_time: Duration::ZERO,
             is_upgraded: false,
             gate: Gate::new(parts.tuning.retry_max),
-            asks: Pace::new(parts.limits.rate),
-            sends: Pace::new(parts.limits.rate),
+            asks: Pace::new(rate),
+            sends: Pace::new(rate),
             counts: Counts::default(),
         };
         let state = Mutex::new(state);
-        Shared { parts, started: Instant::now(), state, budget: Default::default(), news: Notify::new() }
+        Shared {
+            parts,
+            shard,
+            started: Instant::now(),
+            state,
+            budget: Default::default(),
+            news: Notify::new(),
+        }
     }
 
     /// Returns the uptime by the timers that the payer sleeps on.
@@ -222,13 +267,22 @@ impl Shared {
 
     /// Returns how many purses are prepared at once: the orders of at most a second.
     pub fn batch_len(&self) -> usize {
-        BATCH_LEN_MAX.min(self.parts.limits.rate as usize)
+        BATCH_LEN_MAX.min(self.shard.rate(self.parts.limits.rate) as usize)
     }
 
     /// Forgets the work of an earlier run, whose purses and shares may still count as under way.
     pub async fn forget(&self) {
         self.state.lock().builds.clear();
         *self.budget.lock().await = Budget::default();
+    }
+
+    /// Forgets its work and its troubles, which shards take over. Its counts stay.
+    pub async fn retire(&self) {
+        self.forget().await;
+        let mut state = self.state.lock();
+        state.gate = Gate::new(self.parts.tuning.retry_max);
+        state.own_limit = None;
+        state.limit_of_back_end = None;
     }
 
     /// Checks that this payer reaches the back end, and the account there, that the terms name.

@@ -78,8 +78,17 @@ impl Phase {
 }
 
 pub(super) async fn run(shared: &Shared) {
+    if shared.shard.count > 1 {
+        tokio::time::sleep(stagger(shared)).await;
+    }
     // Apart, so that a data group without a leader does not cost the lease.
     tokio::join!(follow_mandates(shared), follow_lists(shared), follow_date(shared));
+}
+
+/// Returns the delay of a shard's looks. The first payer to look takes a lease, so this spreads the shards.
+fn stagger(shared: &Shared) -> Duration {
+    let name = format!("{} {}", shared.parts.node, shared.shard.number);
+    LOOK_EVERY * u32::from(blake3::hash(name.as_bytes()).as_bytes()[0]) / u32::from(u8::MAX)
 }
 
 /// Shortens pauses when the date leaps ahead of the timers, as it does after a machine was suspended.
@@ -147,6 +156,7 @@ async fn read_mandates(shared: &Shared, restored: &BTreeSet<BuildId>) -> Result<
     for (_, build) in state.builds.iter_mut().filter(|(id, _)| !verdicts.contains_key(id)) {
         build.trusted = None;
         build.trouble = None;
+        build.schedule.forget_rested();
     }
     for (id, verdict) in verdicts {
         let build = state.builds.entry(id).or_default();
@@ -155,6 +165,11 @@ async fn read_mandates(shared: &Shared, restored: &BTreeSet<BuildId>) -> Result<
         }
         build.is_settled &= verdict.is_err();
         build.trusted = verdict.ok();
+        // Nothing is sent after the deadline, so earlier orders no longer matter.
+        match build.trusted.as_ref().is_some_and(|trusted| trusted.is_late) {
+            true => build.schedule.forget_rested(),
+            false => build.schedule.share_history(shared.shard.count),
+        }
     }
     state.fresh_until = asked_at + FRESH_FOR;
     Ok(())
@@ -209,7 +224,7 @@ fn wants_lease(state: &State, tenure: &Tenure, now: Duration) -> bool {
 async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError> {
     let parts = &shared.parts;
     let mut only_writer = shared.budget.lock().await;
-    only_writer.return_surplus(&*parts.kv, parts.node, parts.limits.daily).await?;
+    only_writer.return_surplus(&*parts.kv, (parts.node, shared.shard), parts.limits.daily).await?;
     let asked_at = shared.uptime();
     {
         let mut state = shared.state.lock();
@@ -222,7 +237,7 @@ async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError>
             return Ok(());
         }
     }
-    let mut seen = Seen::read(&*parts.kv, parts.node).await?;
+    let mut seen = Seen::read(&*parts.kv, parts.node, shared.shard.number).await?;
     let (trouble, took_ms) = {
         let mut state = shared.state.lock();
         if let Some(date) = seen.lease.took_ms.filter(|date| Some(*date) != tenure.took_ms) {
@@ -235,7 +250,7 @@ async fn keep_lease(shared: &Shared, tenure: &mut Tenure) -> Result<(), KvError>
         (state.gate.trouble().map(str::to_owned), state.took_ms)
     };
     seen.lease.took_ms = took_ms;
-    if seen.hold(&*parts.kv, parts.node, parts.clock.now(), trouble).await? {
+    if seen.hold(&*parts.kv, (parts.node, shared.shard.count), parts.clock.now(), trouble).await? {
         let mut state = shared.state.lock();
         if asked_at >= state.leased_until {
             tenure.since = asked_at;
@@ -274,7 +289,7 @@ async fn follow_lists(shared: &Shared) {
             if phases.insert(build, phase) != Some(phase) {
                 cursors.retain(|(id, _), _| *id != build);
             }
-            for group in 0..shared.parts.kv.data_groups() {
+            for group in shared.shard.groups(shared.parts.kv.data_groups()) {
                 if let Err(error) = read_list(shared, build, group, &mut cursors).await {
                     tracing::warn!(%error, %build, "the payer cannot read the purses that are due; retrying");
                 }

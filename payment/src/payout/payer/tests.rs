@@ -5,6 +5,8 @@ mod bad_payees;
 mod daily_limits;
 mod deadlines;
 mod holds;
+mod questions;
+mod shards;
 
 use std::collections::BTreeSet;
 

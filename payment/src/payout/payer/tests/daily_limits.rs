@@ -5,6 +5,7 @@ use world::Clock;
 use super::*;
 use crate::payout::payer::budget::Budget;
 use crate::payout::payer::lease::Seen;
+use crate::payout::payer::shard::Shard;
 use crate::payout::settings::{DAY, Settings};
 use crate::trace::standing::Standing;
 
@@ -165,7 +166,7 @@ async fn a_users_daily_limit_counts_an_event_that_the_payer_can_no_longer_pay() 
     till.store_mandate().await;
     till.release_in_next_event(USER, 150).await;
     pass(10).await;
-    assert!(payer.0.state.lock().builds[&BUILD].trusted.is_none());
+    assert!(payer.whole.state.lock().builds[&BUILD].trusted.is_none());
     assert_eq!(till.wallet.balance(USER), 200);
 }
 
@@ -235,10 +236,11 @@ async fn a_restart_makes_no_bill_for_a_user_who_was_blocked_long_ago() {
 async fn a_payer_that_has_lost_the_lease_reserves_nothing() {
     let till = Till::new().await;
     let [holder, former] = ["a1", "b1"].map(|name| name.parse().expect("a node"));
-    let seen = Seen::read(&till.kv, holder).await.expect("no faults here");
-    assert!(seen.hold(&till.kv, holder, till.clock.now(), None).await.expect("no faults here"));
+    let seen = Seen::read(&till.kv, holder, 0).await.expect("no faults here");
+    assert!(seen.hold(&till.kv, (holder, 1), till.clock.now(), None).await.expect("no faults here"));
     for (node, lacking) in [(former, None), (holder, Some(0))] {
-        let reserved = Budget::default().reserve(&till.kv, node, 100, Fen::new(100), DAY).await;
+        let reserved =
+            Budget::default().reserve(&till.kv, (node, Shard::WHOLE), 100, Fen::new(100), DAY).await;
         assert_eq!(reserved.ok(), lacking, "{node}");
     }
 }

@@ -152,6 +152,7 @@ fn a_payer_writes_a_readable_lease_and_no_other_record() {
         reserved: Fen::ZERO,
         trouble: None,
         took_ms: None,
+        shards: None,
     };
     let lease: Bytes = encode(&lease).into();
     let payer = node("a1", [Payer]);
