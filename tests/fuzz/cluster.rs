@@ -123,6 +123,7 @@ impl Nodes {
                 disk: Arc::new(RealDisk),
                 storage: machine.clone(),
                 descriptors: 4_096,
+                memory_bytes: 0,
                 tuning: Tuning::default(),
             };
             running.push(Running::start(cluster.clone(), node.id, environment).await.expect("it starts"));

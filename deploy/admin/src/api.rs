@@ -178,6 +178,9 @@ pub struct MachineReport {
     pub cluster: Digest,
     /// Maximum number of open files and connections.
     pub descriptors: u64,
+    /// Connections that its edge holds; absent if it serves no users, and up to release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_connections: Option<u64>,
     pub disk_bytes: u64,
     pub disk_free_bytes: u64,
     /// Median time to make a small file durable, with its folder.

@@ -143,6 +143,9 @@ pub struct Listeners {
     /// Version of HTTP that the edge chooses when a client offers both; HTTP/1.1 if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preferred_protocol: Option<HttpVersion>,
+    /// Connections that a node's edge holds; by the node's memory if absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user_connections: Option<u64>,
 }
 
 fn two() -> u8 {
@@ -169,6 +172,7 @@ impl Default for Listeners {
             proxies: Vec::new(),
             tcp_proxies: Vec::new(),
             preferred_protocol: None,
+            user_connections: None,
         }
     }
 }
@@ -246,6 +250,9 @@ impl Cluster {
         within("treasurers", u64::from(self.treasurers), 1, 2)?;
         within("listeners.request_timeout_ms", self.listeners.request_timeout_ms, 100, 600_000)?;
         within("listeners.idle_timeout_ms", self.listeners.idle_timeout_ms, 100, 86_400_000)?;
+        if let Some(connections) = self.listeners.user_connections {
+            within("listeners.user_connections", connections, 64, 100_000_000)?;
+        }
         self.raft.validate()?;
         self.check_keys()?;
         self.check_office()?;

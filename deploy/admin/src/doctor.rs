@@ -29,7 +29,7 @@ use world::{NodeId, UnixMs};
 
 pub use self::checks::{Checks, Line, Verdict};
 use self::checks::{Finding, answered, of_nodes, warning};
-use self::machines::check_machines;
+use self::machines::{check_connections, check_machines};
 use self::nodes::{check_programs, check_reports, check_zones, idle};
 use self::notices::{check_notices, token_warnings};
 use self::omissions::{Omission, Provided};
@@ -119,6 +119,9 @@ async fn run_checks(connected: &Connected, caller: &Caller, roster: Option<Roste
         nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
         let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;
         let current = check_lists(&mut checks, connected, file, &nodes).await;
+        if let Some(wanted) = file.listeners.user_connections {
+            check_connections(&mut checks, &machines, wanted);
+        }
         check_machines(&mut checks, machines, file.digest(), &current);
     }
     // The other checks need a quorum. Without one, each would wait for its timeout.

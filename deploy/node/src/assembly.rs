@@ -60,7 +60,6 @@ use crate::peers::node_list::NodeList;
 use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Timekeeper;
 use crate::process::listeners::Listeners;
-use crate::process::settings::Settings;
 use crate::process::storage::identify;
 use crate::tasks::Tasks;
 
@@ -99,8 +98,7 @@ impl Running {
 
     async fn assemble(cluster: Cluster, id: NodeId, environment: Environment) -> Result<Running> {
         let node = cluster.node(id)?.clone();
-        let settings = Settings::new(&cluster, &node, &*environment.disk, environment.descriptors)?;
-        let settings = settings.for_users(environment.threads.as_ref(), environment.line.clone());
+        let settings = environment.settings(&cluster, &node)?;
         let admin_token = cluster.admin_token(&*environment.disk)?;
         let (timekeeper, witnesses) = ask_voters(&cluster, id, &environment).await;
         let environment = Environment { clock: timekeeper.clock.clone(), ..environment };
@@ -133,7 +131,7 @@ impl Running {
             cluster,
             net: Arc::clone(&environment.net),
             clock: timekeeper.clock.clone(),
-            machine: environment.machine(),
+            machine: environment.machine(settings.listeners.edge.limits.connections),
             links: Arc::clone(&timekeeper.links),
             started_at: environment.clock.now(),
             kv,

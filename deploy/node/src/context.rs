@@ -67,6 +67,8 @@ pub(crate) struct Machine {
     pub storage: Arc<dyn Storage>,
     /// Maximum number of open files and connections.
     pub descriptors: u64,
+    /// Connections that the edge holds.
+    pub user_connections: u64,
 }
 
 pub struct AdminContext {

@@ -41,6 +41,7 @@ use world::subject::{NodeRole, Subject};
 
 use crate::assembly::{Environment, Running, Tuning};
 use crate::health::probes::Probes;
+use crate::process::resources::Resources;
 pub use crate::process::secrets::protect;
 use crate::process::storage::RocksStorage;
 
@@ -130,6 +131,11 @@ pub async fn serve(cluster: Cluster, id: NodeId, options: ServeOptions) -> Resul
     ended
 }
 
+/// Returns the users that a packaged node on this machine keeps connected by default.
+pub fn users_per_node() -> u64 {
+    process::listeners::packaged_user_connections(Resources::of_this_process().memory_bytes as u64)
+}
+
 /// Gives a node the clock, network, disk and threads of this machine.
 fn real_environment(node: &Node, tls: Option<Arc<Tls>>) -> Result<Environment> {
     let descriptors = raise_descriptors();
@@ -143,6 +149,7 @@ fn real_environment(node: &Node, tls: Option<Arc<Tls>>) -> Result<Environment> {
         disk: Arc::new(RealDisk),
         storage: Arc::new(RocksStorage::of(node)),
         descriptors,
+        memory_bytes: Resources::of_this_process().memory_bytes as u64,
         line: threads.clone().map(|threads| threads as _),
         threads,
         tuning: Tuning::default(),

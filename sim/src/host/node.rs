@@ -199,6 +199,7 @@ impl Site {
             storage: Arc::new(Recorded { storage, shared: Arc::clone(&self.shared) }),
             // With room for a surge from one address.
             descriptors: 2 * DESCRIPTORS_MIN,
+            memory_bytes: 0,
             tuning: Tuning { provider: Some(line.clone()), ..self.tuning.clone() },
         };
         let (pushes, mut pushed) = mpsc::unbounded_channel();

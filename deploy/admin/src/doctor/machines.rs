@@ -18,6 +18,26 @@ const FREE_PERCENT_MIN: u64 = 10;
 /// Time for two syncs, at the 10 ms each that etcd's authors recommend as a maximum.
 pub(super) const SYNC_US_MAX: u64 = 20_000;
 
+/// Checks that the nodes hold as many connections as `listeners.user_connections` asks for.
+pub(super) fn check_connections(
+    checks: &mut Checks,
+    answers: &[(NodeId, Result<MachineReport>)],
+    wanted: u64,
+) {
+    let shortfall = |answer: &Result<MachineReport>| {
+        let held = answer.as_ref().ok()?.user_connections.filter(|held| *held < wanted)?;
+        Some(warning(format!(
+            "it holds only {} users, fewer than listeners.user_connections: raise LimitNOFILE, and restart it",
+            grouped(held)
+        )))
+    };
+    checks.add(
+        "connections",
+        &format!("every node holds {} users", grouped(wanted)),
+        of_nodes(answers, shortfall),
+    );
+}
+
 /// Checks the nodes' machines. `cluster` is the digest of cluster.toml on this machine. The `current` nodes
 /// have its settings, whatever file they started with.
 pub(super) fn check_machines(

@@ -19,13 +19,16 @@ fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)
         version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster,
         descriptors: DESCRIPTORS_MIN,
+        user_connections: Some(4_000),
         disk_bytes: 100 << 30,
         disk_free_bytes: 10 << 30,
         sync_us: SYNC_US_MAX,
         plain_keys: 0,
     };
     change(&mut machine);
-    check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster, &[]);
+    let answers = vec![("a1".parse().expect("a node"), Ok(machine))];
+    check_connections(&mut checks, &answers, 4_000);
+    check_machines(&mut checks, answers, cluster, &[]);
     checks
         .lines
         .iter()
@@ -39,6 +42,7 @@ fn each_flaw_of_a_machine_is_found_by_its_check_alone() {
     assert_eq!(found(|_| {}), []);
     assert_eq!(found(|it| it.cluster = Digest::of(b"")), [("cluster.toml", Verdict::Warn)]);
     assert_eq!(found(|it| it.descriptors -= 1), [("open files", Verdict::Warn)]);
+    assert_eq!(found(|it| it.user_connections = Some(3_999)), [("connections", Verdict::Warn)]);
     assert_eq!(found(|it| it.plain_keys = 1), [("wrapping", Verdict::Warn)]);
     assert_eq!(found(|it| it.sync_us += 1), [("disk speed", Verdict::Warn)]);
     assert_eq!(found(|it| it.disk_free_bytes = 9 << 30), [("disk space", Verdict::Warn)]);

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use admin::config::Raft;
+use admin::config::{Cluster, Node, Raft};
+use admin::error::Result;
 use payment::payout::payer;
 use payment::payout::provider::Provider;
 use queue::partition::PartitionConfig;
@@ -12,6 +13,7 @@ use world::net::{Line, Net, Tls, UserThreads};
 use world::{Clock, UnixMs};
 
 use crate::context::Machine;
+use crate::process::settings::Settings;
 use crate::process::storage::Storage;
 
 #[derive(Clone)]
@@ -27,6 +29,8 @@ pub struct Environment {
     pub storage: Arc<dyn Storage>,
     /// Maximum number of open files and connections.
     pub descriptors: u64,
+    /// Memory of the machine, by which the users' connections are limited. With 0 they get the least.
+    pub memory_bytes: u64,
     /// Threads for users' connections; without them these share the node's.
     pub threads: Option<Arc<UserThreads>>,
     /// Queue in which users' requests wait: that of these threads, or of a simulated processor.
@@ -36,11 +40,17 @@ pub struct Environment {
 }
 
 impl Environment {
-    pub(super) fn machine(&self) -> Machine {
+    pub(super) fn settings(&self, cluster: &Cluster, node: &Node) -> Result<Settings> {
+        let settings = Settings::new(cluster, node, &*self.disk, self.descriptors, self.memory_bytes)?;
+        Ok(settings.for_users(self.threads.as_ref(), self.line.clone()))
+    }
+
+    pub(super) fn machine(&self, user_connections: usize) -> Machine {
         Machine {
             disk: Arc::clone(&self.disk),
             storage: Arc::clone(&self.storage),
             descriptors: self.descriptors,
+            user_connections: user_connections as u64,
         }
     }
 }

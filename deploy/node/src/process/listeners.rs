@@ -20,9 +20,14 @@ const RAFT: usize = 128;
 const RESERVED: u64 = STORAGE + OWN_WORK + RAFT as u64;
 /// Descriptors beyond which the edge has enough for 4,000 connections.
 const PLENTY: u64 = 18_816;
-/// Connections beyond which a port would need more memory than descriptors. Long links, which need least,
-/// have twice as many.
+/// Connections of a port that is not for users, and the least that the edge gets by default.
 const CONNECTIONS_MAX: u64 = 65_536;
+/// Memory of an idle connection with TLS, in the node and in the kernel. A long link takes about half.
+const CONNECTION_BYTES: u64 = 16 << 10;
+/// By default, the edge's connections may take one part in this many of the memory.
+const MEMORY_SHARE: u64 = 4;
+/// `LimitNOFILE` of the packaged service.
+const PACKAGED_DESCRIPTORS: u64 = 524_288;
 const OFFICE_CONNECTIONS_MAX: usize = 512;
 
 const _: () = assert!(RESERVED + 1_024 <= DESCRIPTORS_MIN, "the least leaves room for callers");
@@ -43,6 +48,12 @@ fn for_placement(descriptors: u64) -> u64 {
     (descriptors.saturating_sub(PLENTY) / 16).min(8 * RAFT as u64)
 }
 
+/// Returns the connections that the edge of a packaged node with this memory holds by default.
+pub(crate) fn packaged_user_connections(memory_bytes: u64) -> u64 {
+    let ports = Listeners::new(PACKAGED_DESCRIPTORS, memory_bytes, &config::Listeners::default());
+    ports.expect("the package allows enough descriptors").edge.limits.connections as u64
+}
+
 #[derive(Debug)]
 pub(crate) struct Listeners {
     pub raft: Port,
@@ -56,17 +67,19 @@ pub(crate) struct Listeners {
 
 impl Listeners {
     /// Divides the descriptors that this process may open. `Refused` if they are too few for a node.
-    pub fn new(descriptors: u64, config: &config::Listeners) -> Result<Listeners> {
+    pub fn new(descriptors: u64, memory_bytes: u64, config: &config::Listeners) -> Result<Listeners> {
         ErrorKind::Refused.unless(DESCRIPTORS_MIN <= descriptors, || {
             let hint = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
             format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {hint}")
         })?;
         let for_callers = descriptors - RESERVED - for_threads(descriptors) - for_placement(descriptors);
-        let share = |sixteenths: u64, connections_max: u64| {
-            let connections = (for_callers / 16 * sixteenths).min(connections_max);
-            usize::try_from(connections).expect("at most 131,072")
-        };
-        let port = |limits: Limits, connections: usize| {
+        let share = |sixteenths: u64| (for_callers / 16 * sixteenths).min(CONNECTIONS_MAX);
+        let [peers, etcd, admin] = [2, 5, 1].map(share);
+        let for_each_user_port = (for_callers / 16 * 16 - peers - etcd - admin) / 2;
+        let by_memory = (memory_bytes / MEMORY_SHARE / CONNECTION_BYTES).max(CONNECTIONS_MAX);
+        let wanted = config.user_connections.unwrap_or(by_memory);
+        let port = |limits: Limits, connections: u64| {
+            let connections = usize::try_from(connections).unwrap_or(usize::MAX);
             Port::from(Limits {
                 connections,
                 connections_per_source: connections / 2,
@@ -77,18 +90,18 @@ impl Listeners {
         };
         let proxies = Arc::new(Proxies { http: config.proxies.clone(), tcp: config.tcp_proxies.clone() });
         Ok(Listeners {
-            raft: port(Limits::for_programs("raft"), RAFT + for_placement(descriptors) as usize),
-            peers: port(Limits::for_programs("peers"), share(2, CONNECTIONS_MAX)),
+            raft: port(Limits::for_programs("raft"), RAFT as u64 + for_placement(descriptors)),
+            peers: port(Limits::for_programs("peers"), peers),
             edge: Port {
                 busy: access::edge::busy,
                 // Only HTTP/1.1 has the fast path.
                 preferred: config.preferred_protocol.unwrap_or(HttpVersion::Http1),
                 proxies: Arc::clone(&proxies),
-                ..port(Limits::for_people("edge"), share(4, CONNECTIONS_MAX))
+                ..port(Limits::for_people("edge"), wanted.min(for_each_user_port))
             },
-            link: Port { proxies, ..port(Limits::for_people("link"), share(4, 2 * CONNECTIONS_MAX)) },
-            etcd: port(Limits::for_programs("etcd"), share(5, CONNECTIONS_MAX)),
-            admin: port(Limits::for_people("admin"), share(1, CONNECTIONS_MAX)),
+            link: Port { proxies, ..port(Limits::for_people("link"), (2 * wanted).min(for_each_user_port)) },
+            etcd: port(Limits::for_programs("etcd"), etcd),
+            admin: port(Limits::for_people("admin"), admin),
             office: None,
         })
     }
@@ -143,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_full_edge_port_answers_as_the_edge_does() {
-        let ports = Listeners::new(DESCRIPTORS_MIN, &config::Listeners::default()).expect("enough");
+        let ports = Listeners::new(DESCRIPTORS_MIN, u64::MAX, &config::Listeners::default()).expect("enough");
         assert_eq!((ports.edge.busy)(false).headers()["access-control-allow-origin"], "*");
     }
 
@@ -151,7 +164,7 @@ mod tests {
     fn the_edge_prefers_http_1_unless_told_otherwise() {
         let mut config = config::Listeners::default();
         let preferred = |config: &config::Listeners| {
-            Listeners::new(DESCRIPTORS_MIN, config).expect("enough").edge.preferred
+            Listeners::new(DESCRIPTORS_MIN, u64::MAX, config).expect("enough").edge.preferred
         };
         assert_eq!(preferred(&config), HttpVersion::Http1);
         config.preferred_protocol = Some(HttpVersion::Http2);
@@ -162,17 +175,38 @@ mod tests {
     fn only_the_ports_for_users_know_proxies() {
         let proxies = vec!["10.0.0.0/24".parse().expect("a network")];
         let config = config::Listeners { proxies, ..config::Listeners::default() };
-        let ports = Listeners::new(DESCRIPTORS_MIN, &config).expect("enough");
+        let ports = Listeners::new(DESCRIPTORS_MIN, u64::MAX, &config).expect("enough");
         let ports = [ports.raft, ports.peers, ports.edge, ports.link, ports.etcd, ports.admin];
         let knowing = ports.iter().filter(|port| !port.proxies.http.is_empty());
         assert_eq!(knowing.map(|port| port.limits.name).collect::<Vec<_>>(), ["edge", "link"]);
     }
 
     #[test]
+    fn users_get_the_connections_that_memory_or_the_setting_allow_within_the_descriptors() {
+        let held = |descriptors, gibibytes: u64, user_connections| {
+            let config = config::Listeners { user_connections, ..config::Listeners::default() };
+            let ports = Listeners::new(descriptors, gibibytes << 30, &config).expect("enough");
+            [ports.edge.limits.connections, ports.link.limits.connections]
+        };
+        assert_eq!(held(1 << 20, 1, None), [65_536, 131_072]);
+        assert_eq!(held(1 << 20, 8, None), [131_072, 262_144]);
+        assert_eq!(held(1 << 20, 8, Some(1_000)), [1_000, 2_000]);
+        assert_eq!(held(1 << 20, 1, Some(200_000)), [200_000, 400_000]);
+        assert_eq!(held(DESCRIPTORS_MIN, 64, Some(200_000)), [320, 320]);
+    }
+
+    #[test]
+    fn events_are_sized_by_the_descriptors_of_the_package() {
+        let unit = include_str!("../../../debian/hongbao@.service");
+        assert!(unit.contains(&format!("\nLimitNOFILE={PACKAGED_DESCRIPTORS}\n")));
+        assert_eq!(packaged_user_connections(64 << 30), 175_362);
+    }
+
+    #[test]
     fn all_ports_together_leave_storage_its_own_and_too_few_descriptors_are_refused() {
         let config = config::Listeners::default();
         for descriptors in [DESCRIPTORS_MIN, 20_000, 524_288, u64::MAX] {
-            let ports = Listeners::new(descriptors, &config).expect("enough");
+            let ports = Listeners::new(descriptors, u64::MAX, &config).expect("enough");
             let ports = [ports.raft, ports.peers, ports.edge, ports.link, ports.etcd, ports.admin]
                 .map(|port| port.limits);
             let used: usize = ports.iter().map(|limits| limits.connections).sum();
@@ -180,7 +214,7 @@ mod tests {
             assert!(ports.iter().all(|limits| limits.connections >= 64), "{ports:?}");
             assert!(ports.iter().all(|limits| limits.connections_per_source < limits.connections));
         }
-        let refused = Listeners::new(DESCRIPTORS_MIN - 1, &config).expect_err("too few");
+        let refused = Listeners::new(DESCRIPTORS_MIN - 1, u64::MAX, &config).expect_err("too few");
         assert_eq!(refused.kind, ErrorKind::Refused, "{refused}");
         assert!(refused.message.contains("LimitNOFILE"), "{refused}");
     }

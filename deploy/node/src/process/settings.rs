@@ -46,7 +46,13 @@ impl Settings {
         self
     }
 
-    pub fn new(cluster: &Cluster, node: &Node, disk: &dyn Disk, descriptors: u64) -> Result<Settings> {
+    pub fn new(
+        cluster: &Cluster,
+        node: &Node,
+        disk: &dyn Disk,
+        descriptors: u64,
+        memory_bytes: u64,
+    ) -> Result<Settings> {
         let issues = node.plays(NodeRole::Access);
         let shared = history_key(disk, cluster.history_key_file.as_deref().filter(|_| issues))?;
         let mut access = NodeConfig::new(node.id, node.data_dir.clone(), shared);
@@ -58,7 +64,7 @@ impl Settings {
         let edge = EdgeConfig::new(cluster.name.clone(), shared);
         let mut config = cluster.listeners.clone();
         config.proxies.extend(cluster.install.iter().flat_map(|install| &install.balancer_addresses));
-        let mut listeners = Listeners::new(descriptors, &config)?;
+        let mut listeners = Listeners::new(descriptors, memory_bytes, &config)?;
         let first_start = cluster.first_start.clone().unwrap_or_default();
         let mut sessions = SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?);
         if let Some(login) = &first_start.login {
@@ -137,7 +143,7 @@ mod tests {
         let path = dir.join("cluster.toml");
         std::fs::write(&path, text).expect("write");
         let made = Cluster::load(&path).and_then(|cluster| {
-            let settings = Settings::new(&cluster, &cluster.nodes[0], &RealDisk, DESCRIPTORS_MIN)?;
+            let settings = Settings::new(&cluster, &cluster.nodes[0], &RealDisk, DESCRIPTORS_MIN, 0)?;
             let has_tls = cluster.tls("a1", false)?.is_some();
             let has_token = cluster.admin_token(&RealDisk)?.is_some();
             let shared = (cluster.disk_mark(), cluster.groups(), cluster.voters(), has_tls, has_token);

@@ -123,6 +123,7 @@ impl LocalNodes {
                 disk: Arc::new(RealDisk),
                 storage: Arc::new(RocksStorage::of(node)),
                 descriptors,
+                memory_bytes: 0,
                 threads: None,
                 line: None,
                 tuning: Tuning::default(),
