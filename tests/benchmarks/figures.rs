@@ -67,6 +67,14 @@ fn a_failover_benchmark_reports_each_kill_of_its_own_cluster() {
 }
 
 #[test]
+#[ignore = "long: a cluster for a benchmark"]
+fn a_failover_benchmark_freezes_a_zone_and_thaws_it() {
+    let figures = failover("--kills 2 --silent");
+    assert_eq!(figures["silent"], true);
+    assert!(number(&figures, "/opens/all_ms/1") > 0, "{figures}");
+}
+
+#[test]
 fn a_failover_benchmark_kills_and_restarts_one_node_of_a_dev_cluster() {
     let cluster = DevCluster::up();
     cluster.json("bench failover --kills 1");

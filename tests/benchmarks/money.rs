@@ -22,9 +22,20 @@ fn a_benchmark_names_a_base_port_that_is_taken() {
     let port = free_base_port();
     let address = format!("127.0.0.1:{port}");
     let _taken = std::net::TcpListener::bind(&address).expect("the port is free");
-    for name in
-        ["kv", "batch", "queue", "capacity", "link", "shake", "win", "reconcile", "payout", "stored", "scale"]
-    {
+    for name in [
+        "kv",
+        "batch",
+        "queue",
+        "capacity",
+        "link",
+        "shake",
+        "win",
+        "reconcile",
+        "payout",
+        "packet",
+        "stored",
+        "scale",
+    ] {
         hongbao(&["bench", name, "--base-port", &port.to_string()]).says(4, &[&address, "--base-port"]);
     }
 }
@@ -61,6 +72,19 @@ fn the_benchmark_of_payouts_follows_every_open_into_the_wallet() {
     assert_eq!(number(&figures, "opens"), 100);
     let delays = ["p50_ms", "p99_ms", "max_ms"].map(|field| number(&figures, field));
     assert!(delays[0] > 0 && delays.is_sorted(), "{figures}");
+}
+
+#[test]
+#[ignore = "long: six nodes and a treasury"]
+fn the_benchmark_of_a_packet_follows_a_crowd_and_a_backlog_into_the_wallet() {
+    let figures = on_any_ports("packet --rate 60 --seconds 5 --backlog 2000");
+    assert_eq!(number(&figures["crowd"], "opens"), 300);
+    let delays = ["p50_ms", "p99_ms", "max_ms"].map(|field| number(&figures["crowd"], field));
+    assert!(delays[0] > 0 && delays.is_sorted(), "{figures}");
+    let figure = |stage: &str, field: &str| figures["stages"][stage][field].as_f64().expect("a number");
+    assert!(figure("release", "treasury_parallel_us") > 0.0, "{figures}");
+    assert!(figure("settle", "apply_us") > 0.0, "{figures}");
+    assert!(figure("look", "read_calls") < figure("list", "read_calls"), "{figures}");
 }
 
 #[test]

@@ -169,6 +169,8 @@ const PURE: &[&str] = &[
     "deploy/admin/src/money/payout/rules",
     "payment/src/settle/check.rs",
     "payment/plan/src/capacity.rs",
+    "payment/plan/src/capacity/demand.rs",
+    "payment/plan/src/capacity/serial.rs",
     "deploy/judge/src/oracles",
     "deploy/monitor/src/live/model",
     "deploy/admin/src/cluster/failover",

@@ -1,6 +1,4 @@
 //! Reads the nodes' metrics, so that benchmarks and the simulator count work in the same way.
-//!
-//! Not here: metrics with labels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +15,38 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 pub async fn sums<const N: usize>(net: &Arc<dyn Net>, nodes: &[Node], names: [&str; N]) -> Result<[f64; N]> {
     let mut sums = [0.0; N];
     for node in nodes {
-        let mut client = HttpClient::new(Arc::clone(net), &node.admin);
-        let answer = client.send(Method::GET, "/metrics", Bytes::new(), ANSWER_WITHIN).await;
-        let answer = answer.context(ErrorKind::Unavailable, format!("reading the metrics of {}", node.id))?;
-        let page = String::from_utf8_lossy(&answer.body);
+        let page = page_of(net, node).await?;
         for (sum, name) in sums.iter_mut().zip(names) {
             let value = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok());
             *sum += value.context(ErrorKind::Other, format!("{} has no metric {name}", node.id))?;
         }
     }
     Ok(sums)
+}
+
+/// Returns the sum of each named counter over its labels and these nodes. One that a node has not begun counts as 0.
+pub async fn totals<const N: usize>(
+    net: &Arc<dyn Net>,
+    nodes: &[Node],
+    names: [&str; N],
+) -> Result<[f64; N]> {
+    let mut totals = [0.0; N];
+    for node in nodes {
+        let page = page_of(net, node).await?;
+        for (total, name) in totals.iter_mut().zip(names) {
+            let series = page.lines().filter_map(|line| line.strip_prefix(name));
+            let series = series.filter(|rest| rest.starts_with(['{', ' ']));
+            *total += series.filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
+        }
+    }
+    Ok(totals)
+}
+
+async fn page_of(net: &Arc<dyn Net>, node: &Node) -> Result<String> {
+    let mut client = HttpClient::new(Arc::clone(net), &node.admin);
+    let answer = client.send(Method::GET, "/metrics", Bytes::new(), ANSWER_WITHIN).await;
+    let answer = answer.context(ErrorKind::Unavailable, format!("reading the metrics of {}", node.id))?;
+    Ok(String::from_utf8_lossy(&answer.body).into_owned())
 }
 
 /// The queue's work that grows with its batches, not with its messages.

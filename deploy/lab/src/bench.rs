@@ -6,6 +6,7 @@
 //! - `capacity` and `overload` play a crowd at a cluster of their own.
 //! - `link` and `shake` win packets at a node of a dev cluster, over long links and over HTTP. `link` also measures the
 //!   memory of links, and `shake` any other web server.
+//! - `packet` measures a packet from the shake to the wallet, as a whole and by stage.
 //! - `reconcile` and `payout` fill a cluster of their own, and measure what happens after the opens.
 //! - `scale` and `stored` measure what an event costs with more nodes, and with more packets in the store.
 //! - `failover` and `drain` measure how long writers wait when the leader's zone is killed or drained.
@@ -29,6 +30,7 @@ mod kv;
 mod link;
 mod load;
 mod overload;
+mod packet;
 mod payout;
 mod probes;
 mod reconcile;
@@ -73,6 +75,8 @@ pub enum BenchCommand {
     Queue(QueueArgs),
     /// Measure shakes and opens on three local nodes, for `plan capacity`
     Capacity(capacity::CapacityArgs),
+    /// Measure a packet from the shake to the wallet, by stage and by role, on six local nodes and a treasury
+    Packet(packet::PacketArgs),
     /// Overload three local nodes with shakes
     Overload(overload::OverloadArgs),
     /// Hold long links to a node of a dev cluster, and shake over some of them
@@ -144,6 +148,7 @@ pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
             args.target.host(async |connected| enqueue(connected, &args, format).await).await
         }
         BenchCommand::Capacity(args) => Box::pin(capacity::run(args, format)).await,
+        BenchCommand::Packet(args) => Box::pin(packet::run(args, format)).await,
         BenchCommand::Overload(args) => overload::run(args, format).await,
         BenchCommand::Link(args) => Box::pin(link::run(args, format)).await,
         BenchCommand::Shake(args) => Box::pin(shake::run(args, format)).await,

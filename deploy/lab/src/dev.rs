@@ -40,6 +40,7 @@ use http::Method;
 use rustix::process::Signal;
 use serde::Serialize;
 use shell::cluster_dir::SECRETS;
+use shell::cluster_dir::Shape;
 use shell::options::DIR_VARIABLE;
 use shell::output::{Format, print, table};
 use world::net::Net;
@@ -189,6 +190,13 @@ pub async fn up_with(
     payouts: &Payouts,
 ) -> Result<DevStatus> {
     Box::pin(up_with_store(dir, base_port, insecure, payouts, &Backups::NONE)).await
+}
+
+/// Creates and starts a cluster of this shape, with the embedded wallet, a backup store and a treasury.
+pub(crate) async fn up_shaped(dir: &Path, shape: Shape, base_port: u16) -> Result<DevStatus> {
+    let dev = DevDir::create_shaped(dir, shape, base_port)?;
+    Backups::default().prepare(&dev, true).await?;
+    up(dir, Some(base_port), false).await
 }
 
 async fn up_with_store(

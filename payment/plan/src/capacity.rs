@@ -5,12 +5,13 @@
 //!   shakes   users / time between two shakes of a user
 //!   opens    packets of the fastest slot / time in which they become due: each is opened at once
 //!   entries  one for each partition in a tick; fewer if opens are fewer, and more if entries are full
-//!   packet   open + settle + entry x entries / opens
+//!   packet   open + 3 looks + settle + entry x entries / opens
+//!   steady   a list for each user during the shortest slot, and as many releases and orders as can be made
 //!
-//!   storage nodes      opens x packet / busy                             of a zone; the third zone may be lost
-//!   access nodes       (shakes x shake + opens x packet) / busy
+//!   storage nodes      (steady + opens x packet) / busy                  of a zone; the third zone may be lost
+//!   access nodes       (shakes x shake + steady + opens x packet) / busy
 //!   and at least       users / (2 x users whose connections a node holds)
-//!   quota of a node    (nodes x busy - shakes x shake, at most storage x busy) / packet / (2 x nodes)
+//!   quota of a node    ((nodes x busy - shakes x shake, at most storage x busy) - steady) / packet / (2 x nodes)
 //!   settled after      length of the queue / rate of settlement          Little's law
 //! ```
 //! `packet` is the time to open and settle one packet. The measurement does not divide it between opener and
@@ -19,8 +20,11 @@
 //!
 //! Invariant: a cluster accepts the proposal, and can then serve the event with one zone lost, at a load of [`BUSY_PERCENT_MAX`].
 //!
-//! Not here: disk and network latency, which opens share because they are written in batches; and the calls of
-//! more than the three openers that were measured.
+//! Not here: the parts that do one thing at a time (`serial.rs`); disk and network latency, which opens share
+//! because they are written in batches; and the calls of more than the three openers that were measured.
+
+mod demand;
+mod serial;
 
 use std::collections::BTreeMap;
 
@@ -28,6 +32,8 @@ use serde::Serialize;
 use ticket::rules::Rules;
 use world::UnixMs;
 
+use self::demand::Demand;
+pub use self::serial::{Following, LaterCosts, PAYER_ORDERS_PER_S, SETTLER_OPENINGS, settlers_per_zone};
 use super::inputs::Plan;
 use super::script::{SHARE_WHOLE, Scheme};
 
@@ -38,10 +44,13 @@ const BUSY_PERCENT_MAX: u128 = 70;
 const ZONES: u128 = 3;
 const ZONES_LEFT: u128 = 2;
 const SECOND_NS: u128 = 1_000_000_000;
-/// Maximum number of nodes in a zone: node numbers are 8 bits wide.
-const NODES_PER_ZONE_MAX: u128 = u8::MAX as u128;
 /// Disk space of an opened packet in one zone (docs/operating/sizing.md).
 const STORED_BYTES_PER_PACKET: u128 = 200;
+/// Disk space of an opened packet on the machine that closes the event: temporary files, the archive and the list of
+/// winners, rounded up (docs/performance.md).
+const CLOSING_BYTES_PER_PACKET: u128 = 400;
+/// Times that the page asks for a packet and for the purse: when it is settled, released and paid.
+const LOOKS_PER_OPEN: u64 = 3;
 /// Maximum number of data groups, of partitions, and of storage nodes in a zone.
 pub const GROUPS_MAX: u64 = 64;
 /// Maximum number of messages in a partition of the queue.
@@ -65,6 +74,8 @@ pub struct Costs {
     /// Time for an entry of a partition's log, however many opens it holds.
     pub entry_ns: u64,
     pub settle_ns: u64,
+    /// `None` in figures up to release 0.3.0.
+    pub later: Option<LaterCosts>,
 }
 
 impl Costs {
@@ -75,6 +86,27 @@ impl Costs {
         let entries = on_ticks.clamp(opens.div_ceil(FULL_ENTRY_MESSAGES.into()), opens);
         self.open_ns.saturating_add(narrow(entries * u128::from(self.entry_ns) / opens))
     }
+
+    fn looks_ns(&self) -> u64 {
+        self.later.map_or(0, |later| LOOKS_PER_OPEN * later.look_ns)
+    }
+
+    /// Returns the nodes' time from a shake to its own order, for a user who wins `packets_per_visit`.
+    pub fn whole_packet_ns(&self, opens_per_s: u64, partitions: u64, packets_per_visit: u64) -> Option<u64> {
+        let LaterCosts { list_ns, release_ns, order_ns, .. } = self.later?;
+        let until_settled_ns = self.shake_ns + self.open_ns_at(opens_per_s, partitions) + self.settle_ns;
+        Some(until_settled_ns + self.looks_ns() + release_ns + order_ns + list_ns / packets_per_visit)
+    }
+
+    /// Returns the nodes' time in a second for lists, releases and orders.
+    fn steady_ns(&self, slots: &[SlotLoad], crowd: Crowd) -> u128 {
+        let Some(later) = self.later else { return 0 };
+        let opens = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
+        let [released, orders] = later.flows(self.processors, opens, crowd);
+        lists_per_s(slots, crowd) * u128::from(later.list_ns)
+            + released * u128::from(later.release_ns)
+            + orders * u128::from(later.order_ns)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,6 +116,14 @@ pub struct Crowd {
     pub interval_ms: u64,
     /// Users whose connections one node holds.
     pub users_per_node: u64,
+    /// Orders a second that the payment back end takes.
+    pub orders_per_s: u64,
+}
+
+/// Returns the lists a second if all users arrive during the shortest slot.
+fn lists_per_s(slots: &[SlotLoad], crowd: Crowd) -> u128 {
+    let shortest_ms = slots.iter().filter(|slot| slot.packets > 0).map(SlotLoad::length_ms).min();
+    shortest_ms.map_or(0, |length_ms| (u128::from(crowd.users) * 1_000).div_ceil(length_ms))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -100,6 +140,7 @@ pub struct SlotProposal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Proposal {
     pub shakes_per_s: u64,
+    pub lists_per_s: u64,
     /// Access nodes in each zone.
     pub nodes_per_zone: u64,
     pub storage_nodes_per_zone: u64,
@@ -114,6 +155,13 @@ pub struct Proposal {
     /// Packets a second that each node may issue.
     pub quota_per_s: u64,
     pub data_groups: u64,
+    pub settlers_per_zone: u64,
+    /// Payers that divide the data groups. One node can run them all.
+    pub payers: u64,
+    /// `None` if the figures lack the treasury's costs.
+    pub following: Option<Following>,
+    /// Disk space that `event finish` needs.
+    pub closing_bytes: u64,
     /// Partitions that hold the packets of any slot if settlement stalls, or as many as there can be.
     pub queue_partitions: u64,
     /// Time for which settlement may stall until the queue is full; `None` if it holds any slot.
@@ -188,69 +236,6 @@ impl Plan {
     }
 }
 
-/// The nodes that each zone needs.
-#[derive(Clone, Copy)]
-struct Needs {
-    shakes_per_s: u128,
-    /// Access nodes that have enough processors, and that have enough connections.
-    for_processors: u128,
-    for_connections: u128,
-    storage: u128,
-    /// True if shakes take more of the processors than packets do.
-    is_mostly_shakes: bool,
-}
-
-impl Needs {
-    fn access(self) -> u128 {
-        self.for_processors.max(self.for_connections)
-    }
-
-    fn all(self) -> u128 {
-        self.access() + if self.storage == 1 { 0 } else { self.storage }
-    }
-
-    fn limited_by(self) -> &'static str {
-        match self.for_processors < self.for_connections {
-            true => "connections",
-            false if self.is_mostly_shakes => "shakes",
-            false => "opens",
-        }
-    }
-
-    fn describe(self, processors: u32) -> String {
-        let storage = match self.storage {
-            1 => ", of which one also stores".to_owned(),
-            several => format!(" and {several} for storage"),
-        };
-        format!(
-            "the event needs {} machines of {processors} processors: in each zone {} for users{storage}, but \
-             a zone has at most {NODES_PER_ZONE_MAX}, of which {GROUPS_MAX} store",
-            ZONES * self.all(),
-            self.access(),
-        )
-    }
-
-    /// Checks that a zone can have that many nodes.
-    fn check(self) -> Result<(), String> {
-        if self.all() <= NODES_PER_ZONE_MAX {
-            return Ok(());
-        }
-        let Needs { shakes_per_s, for_processors, for_connections, .. } = self;
-        let faster = "or use nodes with more processors";
-        Err(match self.limited_by() {
-            "connections" => format!(
-                "the users' connections need {for_connections} nodes per zone; put proxies in front that pool \
-                 connections, and raise --users-per-node"
-            ),
-            "shakes" => format!(
-                "{shakes_per_s} shakes a second need {for_processors} nodes per zone; let users shake less often (rule \
-                 user_interval_ms, and --every here), {faster}"
-            ),
-            _ => format!("the opens need {for_processors} nodes per zone; lengthen the slots, {faster}"),
-        })
-    }
-}
-
 fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, String> {
     // Each partition adds entries, whose cost may need more storage nodes, and so more partitions.
     for partitions in DEFAULT_PARTITIONS..GROUPS_MAX {
@@ -266,52 +251,34 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
 /// Proposes a cluster that has time for the entries of this many partitions.
 fn propose_paying_for(
     paid_partitions: u64,
-    slots: &[SlotLoad],
+    loads: &[SlotLoad],
     crowd: Crowd,
     costs: &Costs,
 ) -> Result<Proposal, String> {
-    let Costs { processors, shake_ns, connect_ns, settle_ns, .. } = *costs;
-    let opens = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
-    let open_ns = costs.open_ns_at(narrow(opens), paid_partitions);
-    let [shake_ns, connect_ns, open_ns, settle_ns] =
-        [shake_ns, connect_ns, open_ns, settle_ns].map(|ns| u128::from(ns.max(1)));
-    let processors_ns = ZONES_LEFT * u128::from(processors.max(1)) * SECOND_NS;
-    let busy_ns = processors_ns * BUSY_PERCENT_MAX / 100;
-    let most_storage_ns = u128::from(GROUPS_MAX) * busy_ns;
-
-    let shakes = (u128::from(crowd.users) * 1_000).div_ceil(u128::from(crowd.interval_ms.max(1)));
-    let settles_later = most_storage_ns < opens * (open_ns + settle_ns);
-    let packet_ns = if settles_later { open_ns } else { open_ns + settle_ns };
-    let crowd_ns = shakes * shake_ns;
-    let needs = Needs {
-        shakes_per_s: shakes,
-        for_processors: (crowd_ns + opens * packet_ns).div_ceil(busy_ns).max(1),
-        for_connections: u128::from(crowd.users)
-            .div_ceil(ZONES_LEFT * u128::from(crowd.users_per_node.max(1))),
-        storage: (opens * packet_ns).div_ceil(busy_ns).max(1),
-        is_mostly_shakes: opens * packet_ns <= crowd_ns,
-    };
-    // A longer slot would have as many entries a second, so their time is set aside first.
-    let bare_open_ns = u128::from(costs.open_ns.max(1));
-    let for_opens_ns = most_storage_ns.saturating_sub(opens * (open_ns - bare_open_ns)).max(1);
-    check_limits(needs, check_speed(slots, bare_open_ns, for_opens_ns))
-        .map_err(|limits| format!("{}\nthe first limit: {limits}", needs.describe(processors)))?;
+    let demand = Demand::of(paid_partitions, loads, crowd, costs);
+    let Demand { opens_per_s: opens, packet_ns, crowd_ns, steady_ns, busy_ns, settles_later, .. } = demand;
+    let [connect_ns, settle_ns] = [costs.connect_ns, costs.settle_ns].map(|ns| u128::from(ns.max(1)));
+    let needs = demand.needs(loads, crowd, costs)?;
     let nodes = needs.access();
-    let storage_ns = needs.storage * busy_ns;
-    let packets_ns = (nodes * busy_ns - crowd_ns).min(storage_ns);
+    let storage_ns = needs.storage * busy_ns - steady_ns;
+    let packets_ns = (nodes * busy_ns - crowd_ns - steady_ns).min(storage_ns);
     assert!(opens * packet_ns <= packets_ns, "{nodes} nodes have no time for {opens} opens a second");
 
-    let slots = settle(slots, storage_ns / settle_ns, settles_later);
+    let data_groups = serial::data_groups(costs, opens, crowd, narrow(needs.storage));
+    let settled_per_s = (storage_ns / settle_ns).min(serial::settled_per_s_max(costs, data_groups));
+    let slots = settle(loads, settled_per_s, settles_later);
+    let settled_after_s = slots.last().map_or(0, |slot| slot.settled_after_s);
+    let released_per_s = costs.later.map(|later| later.released_per_s(costs.processors));
     let fullest = slots.iter().map(|slot| slot.queue_depth.max(slot.packets)).max().unwrap_or(0);
     let queue_partitions = partitions(fullest, narrow(needs.storage));
     let room = queue_partitions * PARTITION_MESSAGES_MAX;
     check_room(&slots, room)?;
     let packets: u128 = slots.iter().map(|slot| u128::from(slot.packets)).sum();
-    let idle_ns = nodes * (processors_ns - busy_ns);
-    let times =
-        [("shakes", crowd_ns), ("opens", opens * open_ns), ("settlement", opens * settle_ns)].into_iter();
+    let idle_ns = nodes * (demand.processors_ns - busy_ns);
+    let times = [("shakes", crowd_ns), ("opens", opens * demand.open_ns), ("settlement", opens * settle_ns)];
     Ok(Proposal {
-        shakes_per_s: narrow(shakes),
+        shakes_per_s: narrow(demand.shakes_per_s),
+        lists_per_s: narrow(lists_per_s(loads, crowd)),
         nodes_per_zone: narrow(nodes),
         storage_nodes_per_zone: narrow(needs.storage),
         stored_bytes_per_node: narrow((packets * STORED_BYTES_PER_PACKET).div_ceil(needs.storage)),
@@ -319,24 +286,17 @@ fn propose_paying_for(
         limited_by: needs.limited_by(),
         nodes_for_processors: narrow(needs.for_processors),
         quota_per_s: narrow((packets_ns / packet_ns).div_ceil(ZONES_LEFT * nodes)).min(u32::MAX.into()),
-        data_groups: narrow(needs.storage),
+        data_groups,
+        settlers_per_zone: settlers_per_zone(data_groups),
+        payers: serial::payers(crowd).min(data_groups),
+        following: released_per_s.map(|rate| Following::of(loads, rate, settled_after_s)),
+        closing_bytes: narrow(packets * CLOSING_BYTES_PER_PACKET),
         queue_partitions,
         queue_full_after_s: (room < fullest).then(|| room / narrow(opens)),
         reconnected_after_s: narrow((u128::from(crowd.users / 3) * connect_ns).div_ceil(idle_ns)),
-        bottleneck: times.max_by_key(|(_, ns)| *ns).map_or("", |(name, _)| name),
+        bottleneck: times.into_iter().max_by_key(|(_, ns)| *ns).map_or("", |(name, _)| name),
         settles_later,
         slots,
-    })
-}
-
-/// Joins the check of the zones' size with that of the storage's `speed`. The limit that is exceeded most comes first.
-fn check_limits(needs: Needs, speed: Result<(), String>) -> Result<(), String> {
-    let Err(speed) = speed else { return needs.check() };
-    let is_access_worse = needs.storage * NODES_PER_ZONE_MAX < needs.access() * u128::from(GROUPS_MAX);
-    Err(match needs.check() {
-        Err(size) if is_access_worse => format!("{size}\nthe next limit: {speed}"),
-        Err(size) => format!("{speed}\nthe next limit: {size}"),
-        Ok(()) => speed,
     })
 }
 
@@ -356,23 +316,6 @@ fn check_room(slots: &[SlotProposal], room: u64) -> Result<(), String> {
         "settlement cannot keep up, so {queue_depth} opens would wait after slot {slot}, but the queue holds {room}; \
          lengthen the slots, or use nodes with more processors"
     ))
-}
-
-/// Checks that the most storage nodes, which are busy for `busy_ns`, can open what becomes due in each slot.
-fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), String> {
-    let too_fast = slots.iter().filter(|slot| busy_ns < slot.opens_per_s() * open_ns).map(|slot| {
-        let id = &slot.id;
-        let opens = slot.opens_per_s();
-        let most = busy_ns / open_ns;
-        let minutes = (slot.length_ms() * opens * open_ns).div_ceil(busy_ns * 60_000);
-        let hint = format!("let it last {minutes} minutes, or use nodes with more processors");
-        format!(
-            "slot {id} releases {opens} packets a second, but two zones of {GROUPS_MAX} storage nodes can open only \
-             {most}; {hint}"
-        )
-    });
-    let too_fast: Vec<String> = too_fast.collect();
-    if too_fast.is_empty() { Ok(()) } else { Err(too_fast.join("\n")) }
 }
 
 /// Simulates the queue over all slots. Openings are settled either within a second or only between slots.

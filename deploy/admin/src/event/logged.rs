@@ -204,7 +204,7 @@ impl BuildDir {
     }
 
     /// Asks the treasury to follow this build. The nodes still hold it to what two treasurers have approved.
-    pub(crate) async fn ask_treasury_to_follow(&self) -> Result<()> {
+    pub async fn ask_treasury_to_follow(&self) -> Result<()> {
         Ok(self.records.set_note(FOLLOW, b"").await?)
     }
 

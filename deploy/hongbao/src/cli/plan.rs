@@ -1,19 +1,17 @@
 //! `hongbao plan init|check|build|verify|show|terms|capacity`: prepares an event. These commands need no cluster.
 
+mod capacity;
 mod html;
 mod paying;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::Result;
 use admin::event::distribute::BuildDir;
 use admin::text::{event_title, local_time, shell_word};
 use clap::{Args, Subcommand};
-use lab::bench::capacity::{self, Figures};
 use plan::{
-    BuildError, BuildOptions, BuildSummary, CheckSummary, Crowd, GROUPS_MAX, PageRow, Placement, Proposal,
-    Shown, SlotProposal, VerifyOptions, VerifySummary,
+    BuildOptions, BuildSummary, CheckSummary, PageRow, Placement, Shown, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
 use shell::options::{logged_successor, suggest_newest};
@@ -28,8 +26,7 @@ use world::rng::Seed;
 use world::text::grouped;
 
 pub(super) use self::html::terms::warn_if_incomplete;
-use self::paying::{BackendArgs, PayingTime};
-use super::event::{duration, in_ms};
+use self::paying::BackendArgs;
 use super::plan_init::{self, InitArgs};
 
 #[derive(Debug, Subcommand)]
@@ -113,31 +110,7 @@ pub enum PlanCommand {
     /// Write the terms that an organiser has to publish, as one HTML page in Chinese and English
     Terms(html::terms::TermsArgs),
     /// Estimate the nodes, quota and queue partitions that an event needs, and how long paying takes
-    Capacity(CapacityArgs),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct CapacityArgs {
-    #[command(flatten)]
-    inputs: Inputs,
-    /// Name of a scheme in the script [default: its only one]
-    #[arg(long)]
-    scheme: Option<String>,
-    /// Number of users who shake at the same time
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000_000))]
-    users: u64,
-    /// Time between two shakes of a user
-    #[arg(long, default_value = "1s", value_parser = interval)]
-    every: Duration,
-    /// Users that one node can keep connected: 65536 over HTTP, 131072 over long links, and more behind a
-    /// proxy that pools connections
-    #[arg(long, default_value_t = 65_536, value_parser = clap::value_parser!(u64).range(1..))]
-    users_per_node: u64,
-    /// Output of `bench capacity -o json` on a machine like your nodes [default: measure this machine]
-    #[arg(long)]
-    measured: Option<PathBuf>,
-    #[command(flatten)]
-    backend: BackendArgs,
+    Capacity(capacity::CapacityArgs),
 }
 
 #[derive(Clone, Debug, Args)]
@@ -194,7 +167,7 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
             print(format, &shown, |shown| show(shown, batches))
         }
         PlanCommand::Terms(args) => html::terms::run(&args, format),
-        PlanCommand::Capacity(args) => propose(args, format).await,
+        PlanCommand::Capacity(args) => Box::pin(capacity::run(args, format)).await,
     }
 }
 
@@ -255,119 +228,6 @@ pub(super) fn describe_checked(
     text.extend(paying::below_minimum(&smallest, backends).iter().map(|below| below.warning(&plan.budget)));
     text.extend(paying::too_long(plan, backends).iter().map(|warning| format!("\nwarning: {warning}")));
     text + &paying::too_many_packets(summary.packets.min(plan.script.event.packets_per_user_max.into()))
-}
-
-fn interval(text: &str) -> std::result::Result<Duration, String> {
-    let bounds = Duration::from_millis(1)..=Duration::from_secs(3_600);
-    Some(duration(text)?)
-        .filter(|every| bounds.contains(every))
-        .ok_or_else(|| "write a duration from 1ms to 1h".to_owned())
-}
-
-async fn propose(args: CapacityArgs, format: Format) -> Result<()> {
-    let CapacityArgs { inputs, scheme, users, every, users_per_node, measured, backend } = args;
-    let backends = backend.settings()?;
-    let plan = inputs.load()?;
-    let scheme = scheme.map_or_else(|| only_scheme(&plan), Ok)?;
-    let scheme = plan.scheme(&scheme).ok_or_else(|| built(BuildError::UnknownScheme(scheme.clone())))?;
-    let figures = match measured {
-        Some(file) => Figures::read(&RealDisk, &file)?,
-        None => capacity::measure(None, capacity::SECONDS, false).await?,
-    };
-    figures.warn();
-    let crowd = Crowd { users, interval_ms: in_ms(every), users_per_node };
-    let proposal = plan.capacity(scheme, crowd, &figures.costs()?);
-    let proposal = proposal.map_err(|why| OpError::new(ErrorKind::Refused, why))?;
-    let CheckSummary { packets, total_fen, .. } = plan.summary();
-    let paying: Vec<PayingTime> =
-        backends.iter().map(|settings| PayingTime::of(settings, users.min(packets), total_fen)).collect();
-    let mut proposed = json!(proposal);
-    proposed["paying"] = json!(paying);
-    let users_for_all_packets = plan.users_for_all_packets();
-    proposed["users_for_all_packets"] = json!(users_for_all_packets);
-    print(format, &proposed, |_| {
-        let mut text = show_proposal(&proposal);
-        text.extend(too_few_shakes(&proposal));
-        if users < users_for_all_packets {
-            text += &too_few_users(users, users_for_all_packets);
-        }
-        text.extend(paying.iter().map(|time| time.line(total_fen)));
-        text
-    })
-}
-
-/// Returns a warning if the fastest slot releases packets faster than the users shake.
-fn too_few_shakes(proposal: &Proposal) -> Option<String> {
-    let fastest = proposal.slots.iter().max_by_key(|slot| slot.opens_per_s)?;
-    (proposal.shakes_per_s < fastest.opens_per_s).then(|| {
-        format!(
-            "\nwarning: slot {} releases {} packets a second, which is faster than the users shake, so some may be \
-             left; lengthen the slot, or make fewer packets",
-            fastest.slot,
-            grouped(fastest.opens_per_s)
-        )
-    })
-}
-
-fn too_few_users(users: u64, needed: u64) -> String {
-    format!(
-        "\nwarning: the script's limits for one user let {} users win only some of the packets; all go out only \
-         if at least {} users take part during the event",
-        grouped(users),
-        grouped(needed)
-    )
-}
-
-fn show_proposal(proposal: &Proposal) -> String {
-    let Proposal { nodes_per_zone, quota_per_s, queue_partitions, reconnected_after_s, .. } = proposal;
-    let rows = proposal.slots.iter().map(|line| {
-        let SlotProposal { slot, packets, opens_per_s, queue_depth, settled_after_s } = line;
-        let [packets, opens, queue] = [packets, opens_per_s, queue_depth].map(|count| grouped(*count));
-        [slot.clone(), packets, opens, queue, format!("{} s", grouped(*settled_after_s))]
-    });
-    let slots = table(&["slot", "packets", "opens a second", "queue", "settled after"], rows);
-    let shakes = grouped(proposal.shakes_per_s);
-    let fewer = match proposal.nodes_for_processors {
-        fewer if fewer < *nodes_per_zone => format!(
-            "; {fewer} would have enough processors, but not enough connections (see --users-per-node)"
-        ),
-        _ => String::new(),
-    };
-    let later = if proposal.settles_later {
-        "\nwarning: settlement will not keep up with the opens; while slots run, use `hongbao switch set settling off`"
-    } else {
-        ""
-    };
-    let Proposal { machines, limited_by, data_groups, .. } = proposal;
-    let storage = match proposal.storage_nodes_per_zone {
-        1 => "1, which is one of those nodes".to_owned(),
-        several => format!("{several}, on machines of their own; one is the zone's first voter"),
-    };
-    let reason = match (nodes_per_zone, proposal.storage_nodes_per_zone) {
-        (1, 1) => "no cluster has fewer".to_owned(),
-        _ => format!("their number is set by {limited_by}"),
-    };
-    let stored = grouped(proposal.stored_bytes_per_node.div_ceil(1_000_000));
-    let stall = proposal.queue_full_after_s.map(|seconds| {
-        format!(
-            "\nthe queue cannot hold a whole slot: opens are refused if settlement stalls for {} s",
-            grouped(seconds)
-        )
-    });
-    let stall = stall.unwrap_or_default();
-    format!(
-        "{slots}\nnodes a zone: {nodes_per_zone}, enough for {shakes} shakes a second with one zone lost{fewer}\n\
-         storage nodes a zone: {storage}; the packets take {stored} MB of disk on each\n\
-         machines in all: {machines}; {reason}\n\
-         quota {} packets a second for each node\n\
-         kv.data_groups at least {data_groups}; queue.partitions at least {queue_partitions} (each at most \
-         {GROUPS_MAX}){stall}\n\
-         the users of a lost zone are connected again after {} s\n\
-         most of the processors' time goes to {}{later}",
-        grouped(*quota_per_s),
-        grouped(*reconnected_after_s),
-        proposal.bottleneck,
-    )
 }
 
 fn show_check(summary: &CheckSummary) -> String {

@@ -11,7 +11,8 @@
 //!   settled        the queue that opens have filled, with nothing else to do
 //! ```
 //! An open costs less the more opens share its log entry. So calls first arrive at random, at set rates, and then
-//! as fast as the nodes answer.
+//! as fast as the nodes answer. A second cluster then measures lists, looks, the treasury and payments, as the
+//! stages of `bench packet`.
 
 mod crowd;
 mod figures;
@@ -36,6 +37,7 @@ use self::figures::Arrivals;
 pub use self::figures::Figures;
 use super::fill::JOURNALLED_WITHIN;
 use super::load::{LoadArgs, Measured, closed_loop, open_loop};
+use super::packet::measure_stages;
 use super::stage::{SLOT, Setting, Stage, await_settlement, on_stage};
 
 pub const SECONDS: u64 = 8;
@@ -62,6 +64,8 @@ const FITTED_RATE: u32 = 500;
 const ARRIVALS_MAX: u64 = 400_000;
 /// Measurements at each rate: shakes, opens and settled opens.
 const PHASES_PER_RATE: u64 = 3;
+/// Packets that go through the later stages, for each second that an operation is measured.
+const BACKLOG_PER_SECOND: u64 = 2_500;
 /// Other measurements: idle nodes, shakes, connections, opens and their backlog.
 const OTHER_PHASES: u64 = 5;
 
@@ -120,7 +124,8 @@ async fn measure_with(args: CapacityArgs) -> Result<Figures> {
     eprintln!("hongbao: starting three zones; measuring takes about {expected} seconds");
     let slot = SLOT + Duration::from_secs(expected + phases * IDLE_WITHIN.as_secs());
     let setting = Setting { slot, insecure, named, base_port, ..Setting::BURST };
-    on_stage(dir, setting, async |stage: Stage| {
+    let later_dir = dir.as_ref().map(|dir| dir.join("stages"));
+    let figures = on_stage(dir, setting, async |stage: Stage| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let processors = u32::try_from(processors).unwrap_or(u32::MAX);
         let crowd = Arc::new(Crowd::new(&stage, connections));
@@ -129,8 +134,10 @@ async fn measure_with(args: CapacityArgs) -> Result<Figures> {
         // Each user's first shake has its session checked. The shakes at each rate win the other half of its tickets.
         bench.win_tickets(USERS + arrivals).await?;
         Box::pin(bench.figures(&rates)).await
-    })
-    .await
+    });
+    let figures = Box::pin(figures).await?;
+    let stages = Box::pin(measure_stages(BACKLOG_PER_SECOND * seconds, later_dir, base_port)).await?;
+    Ok(Figures { stages: Some(stages), ..figures })
 }
 
 /// Returns the connections to use, if nodes that may open this many files keep them all.
@@ -170,8 +177,18 @@ impl Bench {
         let ((), settled) = tokio::try_join!(self.stage.set(&on), self.settle())?;
         let processors = self.processors;
         let idle_percent = 100.0 * idle_cores;
-        let mut figures =
-            Figures { processors, shakes, connections, opens, settled, idle_percent, arrivals, model: None };
+        let mut figures = Figures {
+            processors,
+            shakes,
+            connections,
+            opens,
+            settled,
+            idle_percent,
+            arrivals,
+            model: None,
+            stages: None,
+            users_per_node: Some(node::users_per_node()),
+        };
         figures.model = figures.fit(self.stage.connected.cluster.queue.partitions);
         Ok(figures)
     }
@@ -315,6 +332,15 @@ mod tests {
     #[test]
     fn a_partition_holds_what_events_are_sized_by() {
         assert_eq!(PartitionConfig::default().high_water_messages, PARTITION_MESSAGES_MAX);
+    }
+
+    #[test]
+    fn settlers_and_payers_do_what_events_are_sized_by() {
+        assert_eq!(
+            (payment::settle::BATCH_MAX * payment::settle::BATCHES_MAX) as u64,
+            plan::SETTLER_OPENINGS
+        );
+        assert_eq!(u64::from(payment::payout::payer::SHARD_RATE), plan::PAYER_ORDERS_PER_S);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Args;
+use rustix::process::Signal;
 use serde::Serialize;
 use shell::output::{Format, print};
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +26,7 @@ use super::probes::{Probe, all_acknowledged};
 use super::rehearsal::{LocalCluster, QUIET, leader, voters};
 use super::slow_syncs::SlowSyncs;
 use super::times::{Times, milliseconds};
+use crate::dev::process::{self, Frozen};
 use crate::dev::{self, layout::DevDir};
 
 const WRITABLE_WITHIN: Duration = Duration::from_secs(30);
@@ -41,6 +43,9 @@ pub struct FailoverArgs {
     /// Milliseconds to add to each log sync of the surviving zones. Needs strace, and usually root
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=5_000))]
     sync_delay_ms: u64,
+    /// Freeze the zone instead, so that its connections stay open and silent, as after a power cut
+    #[arg(long)]
+    silent: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -51,19 +56,25 @@ struct Figures {
     etcd: Times,
     /// Time until every KV group and queue partition had acknowledged a write; only on a temporary cluster.
     all_groups: Option<Times>,
+    /// Longest wait of an open that was sent at the kill; only on a temporary cluster.
+    opens: Option<Times>,
     sync_delay_ms: u64,
+    silent: bool,
 }
 
 impl Figures {
     fn show(&self) -> String {
-        let Figures { kills, etcd, all_groups, sync_delay_ms } = self;
-        let mut text = format!("{kills} kills of the leader's zone");
+        let Figures { kills, etcd, all_groups, opens, sync_delay_ms, silent } = self;
+        let mut text = format!("{kills} {}kills of the leader's zone", if *silent { "silent " } else { "" });
         if *sync_delay_ms != 0 {
             text += &format!(", with {sync_delay_ms} ms added to each sync of the other zones");
         }
         text += &format!("\nputs succeed again after: {etcd}");
         if let Some(times) = all_groups {
             text += &format!("\nall groups are writable after: {times}");
+        }
+        if let Some(times) = opens {
+            text += &format!("\nopens wait for: {times}");
         }
         text
     }
@@ -73,6 +84,7 @@ impl Figures {
 struct Outage {
     etcd: Duration,
     all_groups: Duration,
+    opens: Duration,
 }
 
 /// Fails with exit code 6 when the cluster does not recover from a kill, 7 when it has an event.
@@ -84,7 +96,9 @@ pub async fn run(args: FailoverArgs, format: Format) -> Result<()> {
         kills: outages.len(),
         etcd: Times::of(outages.iter().map(|outage| outage.etcd)),
         all_groups: args.cluster.is_temporary().then_some(all_groups),
+        opens: args.cluster.is_temporary().then(|| Times::of(outages.iter().map(|outage| outage.opens))),
         sync_delay_ms: args.sync_delay_ms,
+        silent: args.silent,
     };
     print(format, &figures, Figures::show)
 }
@@ -95,7 +109,7 @@ impl FailoverArgs {
         for number in 1..=self.kills {
             let round = self.prepare(dir, connected).await?;
             let zone = round.zone;
-            let outage = round.kill(dir, connected).await;
+            let outage = round.kill(dir, connected, self.silent).await;
             // Also after a failure, so that the user's cluster is whole again.
             let restarted = dev::up(dir, None, false).await;
             let outage = outage?;
@@ -128,11 +142,14 @@ impl FailoverArgs {
             voters(connected).into_iter().filter(|node| node.id.zone() != zone).collect();
         let etcd = Probe::through(&connected.cluster, &survivors).await?;
         let mut event_groups = Vec::new();
+        let mut opens = Vec::new();
         if self.cluster.is_temporary() {
+            opens = Probe::of_opens(&connected.cluster, &survivors[0])?;
             event_groups = Probe::of_event_groups(&connected.cluster, &survivors[0])?;
         }
         let delay = Duration::from_millis(self.sync_delay_ms);
-        let round = Round { zone, etcd, event_groups, _slow: slow_down(dir, &survivors, delay).await? };
+        let round =
+            Round { zone, etcd, event_groups, opens, _slow: slow_down(dir, &survivors, delay).await? };
         // Clients are connected and know the leaders before a zone is lost.
         let warm_up = round.write_everywhere(Instant::now(), "before the kill").await?;
         ErrorKind::Other.unless(delay <= warm_up.etcd, || {
@@ -162,32 +179,48 @@ struct Round {
     zone: ZoneId,
     etcd: Vec<Probe>,
     event_groups: Vec<Probe>,
+    opens: Vec<Probe>,
     _slow: Vec<SlowSyncs>,
 }
 
 impl Round {
-    async fn kill(self, dir: &Path, connected: &Connected) -> Result<Outage> {
-        let killed = Instant::now();
-        for node in connected.cluster.nodes.iter().filter(|node| node.id.zone() == self.zone) {
-            dev::kill_node(dir, node.id)?;
+    async fn kill(self, dir: &Path, connected: &Connected, is_silent: bool) -> Result<Outage> {
+        let dev = DevDir::load(dir)?;
+        let mut victims = Vec::new();
+        for Node { id, .. } in connected.cluster.nodes.iter().filter(|node| node.id.zone() == self.zone) {
+            let pid = dev.running(*id).context(ErrorKind::NotFound, format_args!("{id} is not running"))?;
+            victims.push(pid);
         }
-        self.write_everywhere(killed, &format!("after the kill of zone {}", self.zone)).await
+        let killed = Instant::now();
+        let frozen = victims.iter().filter(|_| is_silent).map(|pid| Frozen::of(*pid));
+        let frozen = frozen.collect::<Result<Vec<Frozen>>>()?;
+        for pid in victims.iter().filter(|_| !is_silent) {
+            process::signal(*pid, Signal::KILL)?;
+        }
+        let outage = self.write_everywhere(killed, &format!("after the kill of zone {}", self.zone)).await;
+        drop(frozen);
+        outage
     }
 
     async fn write_everywhere(&self, since: Instant, when: &str) -> Result<Outage> {
-        let etcd = async {
-            all_acknowledged(&self.etcd).await;
+        let timed = async |probes: &[Probe]| {
+            all_acknowledged(probes).await;
             since.elapsed()
         };
-        let both = async { tokio::join!(etcd, all_acknowledged(&self.event_groups)) };
-        let Ok((etcd, ())) = timeout(WRITABLE_WITHIN, both).await else {
-            let troubles: Vec<String> =
-                self.etcd.iter().chain(&self.event_groups).filter_map(Probe::trouble).collect();
+        let all = async { tokio::join!(timed(&self.etcd), timed(&self.event_groups), timed(&self.opens)) };
+        let Ok((etcd, event_groups, opens)) = timeout(WRITABLE_WITHIN, all).await else {
+            let troubles: Vec<String> = self
+                .etcd
+                .iter()
+                .chain(&self.event_groups)
+                .chain(&self.opens)
+                .filter_map(Probe::trouble)
+                .collect();
             let seconds = WRITABLE_WITHIN.as_secs();
             let message =
                 format!("writes failed for {seconds} s {when}; see the nodes' logs\n{}", troubles.join("\n"));
             return Err(OpError::new(ErrorKind::Unavailable, message));
         };
-        Ok(Outage { etcd, all_groups: since.elapsed() })
+        Ok(Outage { etcd, all_groups: etcd.max(event_groups), opens })
     }
 }

@@ -32,6 +32,7 @@ use world::{Clock, UnixMs};
 use super::child::Child;
 use super::fill::{self, Winners};
 use super::stage::{Setting, Stage, on_stage_of};
+use super::times::percentile;
 use super::users::{Users, open, win};
 use crate::dev::wallet::DevWallet;
 
@@ -121,14 +122,13 @@ impl Backlog {
 impl Delays {
     fn of(mut delays_ms: Vec<u64>, opening: Duration) -> Delays {
         delays_ms.sort_unstable();
-        let percentile = |percent: usize| delays_ms[(delays_ms.len() * percent).div_ceil(100) - 1];
         let opens = delays_ms.len() as u64;
         Delays {
             opens,
             opens_per_second: (opens as f64 / opening.as_secs_f64()).round() as u64,
-            p50_ms: percentile(50),
-            p99_ms: percentile(99),
-            max_ms: percentile(100),
+            p50_ms: percentile(&delays_ms, 50),
+            p99_ms: percentile(&delays_ms, 99),
+            max_ms: percentile(&delays_ms, 100),
         }
     }
 

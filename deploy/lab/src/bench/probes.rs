@@ -35,6 +35,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(5);
 pub(super) struct Probe {
     name: String,
     target: Target,
+    join_after: Duration,
     /// The reason why the probe still waits; `None` once a write was acknowledged.
     trouble: Mutex<Option<String>>,
 }
@@ -51,7 +52,7 @@ enum Target {
 
 impl Probe {
     fn new(name: String, target: Target) -> Probe {
-        Probe { name, target, trouble: Mutex::new(None) }
+        Probe { name, target, join_after: JOIN_AFTER, trouble: Mutex::new(None) }
     }
 
     /// Returns a probe for the etcd port of each of these nodes.
@@ -80,6 +81,13 @@ impl Probe {
         Ok(probes)
     }
 
+    /// Returns a probe for each partition that waits for its answer, as an open does.
+    pub fn of_opens(cluster: &Cluster, node: &Node) -> Result<Vec<Probe>> {
+        let mut probes = Probe::of_event_groups(cluster, node)?;
+        probes.retain(|probe| matches!(probe.target, Target::Queue(..)));
+        Ok(probes.into_iter().map(|probe| Probe { join_after: Duration::MAX, ..probe }).collect())
+    }
+
     /// Returns the probe's name and its last error, unless it has had its acknowledgement.
     pub fn trouble(&self) -> Option<String> {
         self.trouble.lock().as_ref().map(|trouble| format!("{}: {trouble}", self.name))
@@ -91,7 +99,7 @@ impl Probe {
         let mut writes = FuturesUnordered::new();
         loop {
             writes.push(self.target.write());
-            let Ok(Some(answer)) = timeout(JOIN_AFTER, writes.next()).await else { continue };
+            let Ok(Some(answer)) = timeout(self.join_after, writes.next()).await else { continue };
             let is_acknowledged = answer.is_ok();
             *self.trouble.lock() = answer.err();
             if is_acknowledged {

@@ -125,6 +125,24 @@ pub(super) async fn on_shaped_stage<T>(
     play_in(&workspace, setting, work).await
 }
 
+/// Does the same on a cluster of this shape that has a wallet, a backup store and a treasury.
+pub(super) async fn on_stage_with_treasury<T>(
+    [budget, script]: [String; 2],
+    dir: Option<PathBuf>,
+    (nodes, shape): (usize, impl FnOnce(u16) -> Result<Shape>),
+    setting: Setting,
+    work: impl AsyncFnOnce(Stage) -> Result<T>,
+) -> Result<T> {
+    let base_port = choose_ports(nodes, setting.base_port)?;
+    let workspace = Workspace::create(dir, None, [&budget, &script], Some(base_port))?;
+    let played = async {
+        Box::pin(dev::up_shaped(&workspace.cluster_dir(), shape(base_port)?, base_port)).await?;
+        let stage = Stage::raise(&workspace, setting).await?;
+        Box::pin(work(stage)).await
+    };
+    workspace.host(Box::pin(played)).await
+}
+
 async fn play_in<T>(
     workspace: &Workspace,
     setting: Setting,

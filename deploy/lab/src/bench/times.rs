@@ -23,9 +23,14 @@ impl Times {
         assert!(!all_ms.is_empty(), "nothing was measured");
         let mut sorted = all_ms.clone();
         sorted.sort_unstable();
-        let percentile = |percent: usize| sorted[(sorted.len() * percent).div_ceil(100) - 1];
-        Times { p50_ms: percentile(50), p99_ms: percentile(99), max_ms: percentile(100), all_ms }
+        let [p50_ms, p99_ms, max_ms] = [50, 99, 100].map(|percent| percentile(&sorted, percent));
+        Times { p50_ms, p99_ms, max_ms, all_ms }
     }
+}
+
+/// Returns the least of these sorted values that this percentage of them does not exceed.
+pub(super) fn percentile(sorted: &[u64], percent: usize) -> u64 {
+    sorted[(sorted.len() * percent).div_ceil(100) - 1]
 }
 
 /// Rounds a duration up to milliseconds.

@@ -9,6 +9,7 @@ use admin::clients;
 use admin::error::{Context, ErrorKind, Result};
 use shell::login::Login;
 use shell::options::Target;
+use ticket::id::PacketId;
 use ticket::seal::Sealed;
 use ticket::user::{self, NameKey};
 use tokio::time::{Instant, sleep};
@@ -63,6 +64,7 @@ pub(super) async fn win(client: &mut Client, session: &mut Session) -> Result<Se
     }
 }
 
-pub(super) async fn open(client: &mut Client, session: &mut Session, ticket: &Sealed) -> Result<()> {
-    client.open(session, ticket, PATIENCE).await.map(drop).context(ErrorKind::Unavailable, "opening a packet")
+pub(super) async fn open(client: &mut Client, session: &mut Session, ticket: &Sealed) -> Result<PacketId> {
+    let opened = client.open(session, ticket, PATIENCE).await;
+    Ok(opened.context(ErrorKind::Unavailable, "opening a packet")?.packet)
 }

@@ -94,6 +94,14 @@ impl DevDir {
         ClusterDir::create(dir, "dev", shape, 1, payout, cluster_dir::Purpose::Dev { insecure }).map(DevDir)
     }
 
+    /// Creates a directory for these nodes, whose payers pay into the embedded wallet.
+    pub(super) fn create_shaped(dir: &Path, shape: Shape, base_port: u16) -> Result<DevDir> {
+        let wallet = SocketAddr::from((Ipv4Addr::LOCALHOST, base_port + WALLET_PORT_OFFSET));
+        let payout = Payouts::default().prepare(dir, wallet)?;
+        let purpose = cluster_dir::Purpose::Dev { insecure: false };
+        ClusterDir::create(dir, "dev", shape, 1, payout, purpose).map(DevDir)
+    }
+
     /// Loads an existing directory. Returns `NotFound` if it holds no cluster.
     pub fn load(dir: &Path) -> Result<DevDir> {
         ClusterDir::load(dir).map(DevDir)

@@ -37,12 +37,38 @@ pub fn find(file: &Path) -> Option<u32> {
 /// Returns the user and system time that a process has taken.
 pub fn processor_time(pid: u32) -> Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
-    let stat = stat.context(ErrorKind::NotFound, format_args!("process {pid} is not running"))?;
+    Ok(time_in(&stat.context(ErrorKind::NotFound, format_args!("process {pid} is not running"))?))
+}
+
+/// Returns the part of that time which the running threads of this name have taken.
+pub(crate) fn time_of_threads(pid: u32, name: &str) -> Duration {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+    stats.filter(|stat| stat.contains(&format!(" ({name}) "))).map(|stat| time_in(&stat)).sum()
+}
+
+fn time_in(stat: &str) -> Duration {
     // The command's name stands in parentheses and may hold spaces.
     let (_, fields) = stat.rsplit_once(')').unwrap_or_default();
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).flat_map(str::parse::<u64>).sum();
     // Linux counts in hundredths of a second.
-    Ok(Duration::from_millis(10 * ticks))
+    Duration::from_millis(10 * ticks)
+}
+
+/// A process that is stopped until this is dropped.
+pub(crate) struct Frozen(u32);
+
+impl Frozen {
+    pub fn of(pid: u32) -> Result<Frozen> {
+        signal(pid, Signal::STOP).map(|()| Frozen(pid))
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        // It cannot fail for a process that took the first signal.
+        let _ = signal(self.0, Signal::CONT);
+    }
 }
 
 /// Returns the memory that a process has in use.

@@ -25,7 +25,7 @@ const DEFAULT_URL: &str = "file:backup";
 const REPORTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The backup store of a new dev cluster.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Backups {
     /// Directory of the backup store [default: backup, in the cluster's directory]
     #[arg(long, value_name = "DIR")]

@@ -12,20 +12,38 @@ const COSTS: Costs = Costs {
     open_ns: 1_000_000,
     entry_ns: 0,
     settle_ns: 400_000,
+    later: None,
 };
+/// A treasury with those ten processors releases 20,000 packets a second.
+const LATER: LaterCosts = LaterCosts {
+    list_ns: 0,
+    look_ns: 0,
+    release_ns: 0,
+    order_ns: 0,
+    apply_settlement_ns: 7_000,
+    apply_release_ns: 0,
+    apply_order_ns: 0,
+    treasury_serial_ns: 40_000,
+    treasury_parallel_ns: 100_000,
+};
+const CROWD: Crowd = Crowd { users: 1, interval_ms: 1_000, users_per_node: u64::MAX, orders_per_s: 2_500 };
 
 fn sized(users: u64, packets: &[u64]) -> Result<Proposal, String> {
     sized_by(&COSTS, users, packets)
 }
 
-/// Sizes slots of 1,000 seconds, with pauses of 100.
 fn sized_by(costs: &Costs, users: u64, packets: &[u64]) -> Result<Proposal, String> {
+    sized_for(costs, Crowd { users, ..CROWD }, packets)
+}
+
+/// Sizes slots of 1,000 seconds, with pauses of 100.
+fn sized_for(costs: &Costs, crowd: Crowd, packets: &[u64]) -> Result<Proposal, String> {
     let slots = (0..).zip(packets).map(|(number, packets)| {
         let start_ms = UnixMs(1_000_000_000 + number * 1_100_000);
         let end_ms = UnixMs(start_ms.0 + 1_000_000);
         SlotLoad { id: format!("rain-{number}"), start_ms, end_ms, packets: *packets }
     });
-    propose(&slots.collect::<Vec<_>>(), Crowd { users, interval_ms: 1_000, users_per_node: u64::MAX }, costs)
+    propose(&slots.collect::<Vec<_>>(), crowd, costs)
 }
 
 #[test]
@@ -116,9 +134,70 @@ fn the_limit_that_is_exceeded_most_is_named_first() {
 
 #[test]
 fn two_zones_hold_the_connections_of_all_users() {
-    let sized = |users| propose(&[], Crowd { users, interval_ms: 2_000, users_per_node: 65_536 }, &COSTS);
+    let sized =
+        |users| propose(&[], Crowd { users, interval_ms: 2_000, users_per_node: 65_536, ..CROWD }, &COSTS);
     assert_eq!(sized(2_000_000).map(|found| (found.nodes_per_zone, found.nodes_for_processors)), Ok((16, 1)));
     assert!(sized(40_000_000).is_err_and(|why| why.contains("connections need 306 nodes")));
+}
+
+#[test]
+fn looks_lists_releases_and_orders_need_storage_nodes() {
+    let storage = |later: LaterCosts| {
+        let found = sized_by(&Costs { later: Some(later), ..COSTS }, 1_000_000, &[9_000_000]);
+        found.expect("it can be handed out").storage_nodes_per_zone
+    };
+    // The 10,000 opens fill one node. Each of the others takes 14 more seconds in a second.
+    assert_eq!(storage(LATER), 1);
+    assert_eq!(storage(LaterCosts { look_ns: 1_400_000, ..LATER }), 4);
+    assert_eq!(storage(LaterCosts { list_ns: 14_000_000, ..LATER }), 2);
+    assert_eq!(storage(LaterCosts { release_ns: 1_400_000, ..LATER }), 2);
+    assert_eq!(storage(LaterCosts { order_ns: 5_600_000, ..LATER }), 2);
+}
+
+#[test]
+fn more_processors_do_not_replace_data_groups_settlers_or_payers() {
+    let parts = |apply_settlement_ns, orders_per_s| {
+        let costs =
+            Costs { processors: 1_000, later: Some(LaterCosts { apply_settlement_ns, ..LATER }), ..COSTS };
+        let found = sized_for(&costs, Crowd { orders_per_s, ..CROWD }, &[333_000_000]).expect("a cluster");
+        assert_eq!(found.storage_nodes_per_zone, 1);
+        [found.data_groups, found.settlers_per_zone, found.payers]
+    };
+    assert_eq!(parts(20_000, 2_500), [22, 6, 1]);
+    // Four settlers in each zone take 370,000 opens a second.
+    assert_eq!(parts(1_000, 2_500), [13, 4, 1]);
+    assert_eq!(parts(1_000, 50_000), [20, 5, 20]);
+}
+
+#[test]
+fn data_groups_have_time_for_the_releases_and_orders_that_can_be_made() {
+    let later = LaterCosts { apply_release_ns: 35_000, apply_order_ns: 140_000, ..LATER };
+    let costs = Costs { open_ns: 1, settle_ns: 1, later: Some(later), ..COSTS };
+    // 50,000 settlements keep one group busy enough, 20,000 releases two, and 2,500 orders one.
+    assert_eq!(sized_by(&costs, 1, &[45_000_000]).map(|found| found.data_groups), Ok(4));
+}
+
+#[test]
+fn settlement_waits_if_the_most_data_groups_cannot_keep_up() {
+    let costs = Costs { later: Some(LaterCosts { apply_settlement_ns: 8_000_000, ..LATER }), ..COSTS };
+    let found = sized_by(&costs, 1, &[9_000_000]).expect("the queue holds them");
+    assert!(found.settles_later);
+    assert_eq!(found.slots[0].settled_after_s, 9_000_000 / 8_000);
+}
+
+#[test]
+fn the_last_winner_waits_for_the_treasury_and_then_for_the_back_end() {
+    let following = |packets: &[u64]| {
+        let found = sized_by(&Costs { later: Some(LATER), ..COSTS }, 1, packets);
+        found.expect("it can be handed out").following.expect("the costs are known")
+    };
+    let small = following(&[900_000]);
+    assert_eq!([small.released_after_s, small.paid_after_s(2_500, 900_000)], [1, 2]);
+    assert_eq!(small.paid_after_s(100, 900_000), 1 + 8_100);
+    // Two slots and their pause release 42 million.
+    let large = following(&[50_000_000, 50_000_000]);
+    assert_eq!([large.released_per_s, large.released_after_s], [20_000, 2_900]);
+    assert_eq!(large.paid_after_s(2_500, 1_000_000), 2_900 + 400);
 }
 
 #[test]

@@ -5,8 +5,10 @@ use std::time::Duration;
 use admin::error::Result;
 use admin::money::release::coverage;
 use clap::{Args, ValueEnum};
+use payment::payout::payer::{SHARD_RATE, shard_count};
 use payment::payout::purse::CREDITS_MAX;
 use payment::payout::settings::{Backend, Limits, Settings};
+use plan::Proposal;
 use serde::Serialize;
 use shell::options::Target;
 use ticket::id::BatchId;
@@ -119,6 +121,13 @@ pub(super) fn too_many_packets(packets_per_user: u64) -> String {
     }
 }
 
+/// Returns the orders a second that payers make at a back end, in a cluster with this many data groups.
+pub(super) fn orders_per_s(settings: &Settings, data_groups: u64) -> u64 {
+    let limits = settings.limits();
+    let payers = shard_count(&limits, u32::try_from(data_groups).unwrap_or(u32::MAX), SHARD_RATE);
+    u64::from(limits.rate).min(u64::from(payers) * u64::from(SHARD_RATE))
+}
+
 /// The least time in which a back end pays a whole budget.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct PayingTime {
@@ -129,18 +138,27 @@ pub(super) struct PayingTime {
     /// Days over which the daily limit spreads the payments; 1 without such a limit.
     days_by_limit: u64,
     deadline_days: u32,
+    /// Time after the last slot until the last winner is paid under `--follow`; `None` if the figures do not tell.
+    last_paid_after_s: Option<u64>,
 }
 
 impl PayingTime {
-    pub fn of(settings: &Settings, winners: u64, budget: Fen) -> PayingTime {
+    pub fn of(settings: &Settings, winners: u64, budget: Fen, proposal: Option<&Proposal>) -> PayingTime {
         let Limits { rate, maximum, daily, .. } = settings.limits();
         let parts = |size: Option<Fen>| size.map_or(1, |size| budget.get().div_ceil(size.get()));
         let orders = winners.max(parts(maximum));
+        let days_by_limit = parts(daily);
+        let last_paid_after_s = proposal.filter(|_| settings.backend != Backend::File).and_then(|proposal| {
+            let by_rate =
+                proposal.following?.paid_after_s(orders_per_s(settings, proposal.data_groups), orders);
+            Some(by_rate.max(days_by_limit.saturating_sub(1) * SECONDS_A_DAY))
+        });
         PayingTime {
+            last_paid_after_s,
             backend: settings.backend,
             orders,
             seconds_by_rate: orders.div_ceil(rate.into()),
-            days_by_limit: parts(daily),
+            days_by_limit,
             deadline_days: settings.deadline_days(),
         }
     }
@@ -159,6 +177,9 @@ impl PayingTime {
                 yuan(budget.get())
             );
         }
+        if let Some(seconds) = self.last_paid_after_s {
+            line += &format!("; the last winner is paid {} after the last slot", rounded_up(seconds));
+        }
         if u64::from(deadline_days) < days_by_limit.max(seconds_by_rate.div_ceil(SECONDS_A_DAY)) {
             line += &format!(
                 "\nwarning: that is beyond the deadline of {deadline_days} days; ask {backend} for higher limits"
@@ -168,7 +189,7 @@ impl PayingTime {
     }
 }
 
-fn rounded_up(seconds: u64) -> String {
+pub(super) fn rounded_up(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} minutes", seconds.div_ceil(60)),
@@ -192,7 +213,7 @@ mod tests {
     #[test]
     fn the_daily_limit_can_take_longer_than_the_deadline() {
         let budget = Fen::new(188_469_000);
-        let line = PayingTime::of(&Settings::new(Backend::Wechat), 500_000, budget).line(budget);
+        let line = PayingTime::of(&Settings::new(Backend::Wechat), 500_000, budget, None).line(budget);
         assert!(line.contains("takes 105 minutes for 500,000 orders"), "{line}");
         assert!(line.contains("over 38 days\nwarning: that is beyond the deadline of 14 days"), "{line}");
     }

@@ -1,11 +1,11 @@
 //! The figures that `bench capacity` prints, and the costs that `plan capacity` reads from them.
 //!
-//! Invariant: figures without a model, as older releases wrote them, size an event as they did then.
+//! Invariant: figures without a model, as older releases wrote them, size the nodes as they did then.
 
 use std::path::Path;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-use plan::Costs;
+use plan::{Costs, LaterCosts};
 use serde::{Deserialize, Serialize};
 use shell::output::table;
 use world::disk::Disk;
@@ -13,11 +13,14 @@ use world::text::{grouped, printable};
 
 use super::model::{Check, Model, Point};
 use crate::bench::load::Measured;
+use crate::bench::packet::Stages;
 
 /// Largest gap between a predicted and a measured time that needs no warning. A proposal leaves as much idle.
 const GAP_PERCENT_MAX: f64 = 30.0;
 /// Largest share of failed opens that needs no warning. Shakes are not judged, because nodes throttle some by design.
 const FAILED_PERCENT_MAX: f64 = 1.0;
+/// Users that every node holds, whatever its memory.
+const USERS_PER_NODE_MIN: u64 = 65_536;
 const MEASURE_AGAIN: &str = "measure again with `hongbao bench capacity -o json`";
 
 /// Figures of a machine, which `hongbao plan capacity` reads.
@@ -35,6 +38,10 @@ pub struct Figures {
     #[serde(default)]
     pub(super) arrivals: Vec<Arrivals>,
     pub(super) model: Option<Model>,
+    /// A backlog's stages, of which those after settlement count.
+    pub(super) stages: Option<Stages>,
+    /// Users that a packaged node on this machine keeps connected.
+    pub(super) users_per_node: Option<u64>,
 }
 
 /// Calls that arrive at random. Their processor times exclude the nodes' idle load.
@@ -54,7 +61,29 @@ fn nanoseconds(what: &str, us: Option<f64>) -> Result<u64> {
     us.map(|us| (us * 1e3) as u64).context(ErrorKind::Invalid, wrong)
 }
 
+/// Returns the costs after settlement. A time may be 0, because that of an idle process is subtracted.
+fn later_costs(stages: &Stages) -> Result<LaterCosts> {
+    let Stages { settle, release, pay, look, list, .. } = stages;
+    let ns = |what: &str, us: f64| if us == 0.0 { Ok(0) } else { nanoseconds(what, Some(us)) };
+    let serial_us = (release.times.treasury_us - release.treasury_parallel_us).max(0.0);
+    Ok(LaterCosts {
+        list_ns: ns("stages.list", list.times.nodes_us())?,
+        look_ns: ns("stages.look", look.times.nodes_us())?,
+        release_ns: ns("stages.release", release.times.nodes_us())?,
+        order_ns: ns("stages.pay", pay.times.nodes_us())?,
+        apply_settlement_ns: ns("stages.settle", settle.apply_us)?,
+        apply_release_ns: ns("stages.release", release.apply_us)?,
+        apply_order_ns: ns("stages.pay", pay.apply_us)?,
+        treasury_serial_ns: ns("stages.release", serial_us)?,
+        treasury_parallel_ns: ns("stages.release", release.treasury_parallel_us)?,
+    })
+}
+
 impl Figures {
+    pub fn users_per_node(&self) -> u64 {
+        self.users_per_node.unwrap_or(USERS_PER_NODE_MIN)
+    }
+
     /// Reads what `bench capacity -o json` has printed. Fails with `Invalid`, naming the file.
     pub fn read(disk: &dyn Disk, file: &Path) -> Result<Figures> {
         let doing = format!("reading {}", file.display());
@@ -114,6 +143,7 @@ impl Figures {
             open_ns: ns(&self.opens)?,
             entry_ns: 0,
             settle_ns: ns(&self.settled)?,
+            later: self.stages.as_ref().map(later_costs).transpose()?,
         };
         if let Some(model) = model {
             costs.open_ns = nanoseconds("model.open_us", Some(model.open_us))?;
@@ -165,6 +195,14 @@ impl Figures {
             self.idle_percent
         ));
         lines.extend(self.show_model());
+        lines.extend(self.stages.map(|Stages { release, pay, look, list, .. }| {
+            let [list, look, releasing, paying] = [list, look, release, pay].map(|stage| stage.times.nodes_us());
+            format!(
+                "the nodes take {list:.0} us for a list, {look:.0} us for a look, {releasing:.0} us for a release and \
+                 {paying:.0} us for an order; the treasury takes {:.0} us for a release",
+                release.times.treasury_us
+            )
+        }));
         lines.join("\n")
     }
 
