@@ -16,7 +16,7 @@ use shell::options::DIR_VARIABLE;
 use shell::output::{Format, print};
 use world::blocking::off_the_scheduler;
 
-pub(super) use self::machines::{Machine, parse_machine};
+pub(super) use self::machines::{Machine, lacks_settlers, parse_machine};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {

@@ -30,7 +30,8 @@ pub(in crate::cli) struct Init {
     #[arg(long, env = DIR_VARIABLE)]
     dir: PathBuf,
     /// A node and its host name or IP address, such as a1=a1.example.org; repeat for each node. A node
-    /// has all roles except payer, unless you list them: a1=a1.example.org=access+opener
+    /// has all roles except payer, and settles only if its zone needs it, unless you list them:
+    /// a1=a1.example.org=access+opener
     #[arg(long = "node", value_name = "NODE=HOST[=ROLES]", value_parser = parse_machine)]
     nodes: Vec<Machine>,
     #[command(flatten)]
@@ -106,7 +107,7 @@ impl Init {
             node.unwrap_command = self.unwrap_command.as_ref().map(own);
         }
         let mut description = Description {
-            shape: self.groups.shape(nodes),
+            shape: self.groups.shape(nodes, &self.nodes),
             treasurers: self.treasurers,
             payout: self.payout.settings()?,
             site_certificate: self.site.certificate()?,

@@ -11,7 +11,7 @@ use clap::Args;
 use installer::init::KeyPair;
 use shell::cluster_dir::ports::{PortChoice, Ports};
 use shell::cluster_dir::{self, Shape};
-use world::NodeId;
+use world::{NodeId, ZoneId};
 
 /// Lowest port that a process without privileges can bind.
 const UNPRIVILEGED_PORT_MIN: u16 = 1024;
@@ -50,9 +50,34 @@ pub(super) struct GroupArgs {
 }
 
 impl GroupArgs {
-    pub fn shape(&self, nodes: Vec<Node>) -> Shape {
+    /// Describes the cluster of these nodes, which are in the order of their `machines`.
+    pub fn shape(&self, mut nodes: Vec<Node>, machines: &[Machine]) -> Shape {
+        choose_settlers(&mut nodes, machines, self.data_groups);
         let kv = Kv { data_groups: self.data_groups, ..Kv::default() };
         Shape { kv, queue: Queue { partitions: self.partitions }, spreads: self.spread, ..Shape::from(nodes) }
+    }
+}
+
+/// Returns true if a zone has fewer settlers than its data groups keep busy. More would only make batches smaller.
+pub(in crate::cli) fn lacks_settlers<'a>(
+    nodes: impl Iterator<Item = &'a Node>,
+    zone: ZoneId,
+    data_groups: u32,
+) -> bool {
+    let settlers = nodes.filter(|node| node.id.zone() == zone && node.plays(NodeRole::Settler));
+    (settlers.count() as u64) < plan::settlers_per_zone(data_groups.into())
+}
+
+/// Lets the first nodes with default roles settle, until their zone has enough settlers.
+fn choose_settlers(nodes: &mut [Node], machines: &[Machine], data_groups: u32) {
+    let by_default: Vec<usize> = (0..nodes.len()).filter(|at| machines[*at].roles.is_none()).collect();
+    for at in &by_default {
+        nodes[*at].roles.remove(&NodeRole::Settler);
+    }
+    for at in by_default {
+        if lacks_settlers(nodes.iter(), nodes[at].id.zone(), data_groups) {
+            nodes[at].roles.insert(NodeRole::Settler);
+        }
     }
 }
 
@@ -159,6 +184,21 @@ mod tests {
         }
         let roles = parse_machine("a1=h=opener+access").expect("a node").roles;
         assert_eq!(roles, Some(BTreeSet::from([NodeRole::Access, NodeRole::Opener])));
+    }
+
+    #[test]
+    fn a_zone_gets_as_many_settlers_as_its_data_groups_keep_busy() {
+        let machines = ["a1=h", "a2=h", "a3=h", "b1=h", "b2=h=settler", "b3=h", "c1=h"];
+        let machines = machines.map(|text| parse_machine(text).expect("a node"));
+        let settlers = |data_groups| {
+            let nodes =
+                PortArgs { base_port: Some(9000), choices: Vec::new() }.assign(&machines).expect("valid");
+            let shape = GroupArgs { data_groups, partitions: 2, spread: false }.shape(nodes, &machines);
+            let settlers = shape.nodes.iter().filter(|node| node.plays(NodeRole::Settler));
+            settlers.map(|node| node.id.to_string()).collect::<Vec<_>>()
+        };
+        assert_eq!(settlers(2), ["a1", "b2", "c1"]);
+        assert_eq!(settlers(8), ["a1", "a2", "b1", "b2", "c1"]);
     }
 
     #[test]

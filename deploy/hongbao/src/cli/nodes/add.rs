@@ -19,7 +19,7 @@ use shell::output::{Format, print};
 use world::NodeId;
 
 use super::{Change, read_file, roles, warn_of_silent, write_file};
-use crate::cli::cluster::{Machine, parse_machine};
+use crate::cli::cluster::{Machine, lacks_settlers, parse_machine};
 
 /// Roles of a node for which none are given. They serve users, and need no vote.
 const DEFAULT_ROLES: [NodeRole; 2] = [NodeRole::Access, NodeRole::Opener];
@@ -27,7 +27,8 @@ const DEFAULT_ROLES: [NodeRole; 2] = [NodeRole::Access, NodeRole::Opener];
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Add {
     /// The node, its host and its roles, such as a2=a2.example.org or a2=a2.example.org=settler. The roles are
-    /// access+opener by default. Give only the node in a dev cluster, on Kubernetes, or if cluster.toml describes it already
+    /// access+opener by default, and settler if its zone has too few.
+    /// Give only the node in a dev cluster, on Kubernetes, or if cluster.toml describes it already
     #[arg(value_name = "NODE[=HOST[=ROLES]]", value_parser = newcomer)]
     node: Newcomer,
     /// Make it a storage node, to which `kv rebalance` can move groups. It gets the role voter, and by default no
@@ -199,7 +200,15 @@ impl Add {
     /// Describes a node on `host`.
     fn place(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Node> {
         let node = cluster_dir::node(id, host, self.ports(cluster, id, host)?);
-        let roles = if self.storage { [NodeRole::Voter].into() } else { DEFAULT_ROLES.into() };
+        if self.storage {
+            return Ok(Node { roles: [NodeRole::Voter].into(), ..node });
+        }
+        // A repeated command keeps its first choice, whichever nodes have come or left since.
+        let settles = cluster.node(id).map_or_else(
+            |_| lacks_settlers(cluster.nodes.iter(), id.zone(), cluster.kv.data_groups),
+            |known| known.plays(NodeRole::Settler),
+        );
+        let roles = DEFAULT_ROLES.into_iter().chain(settles.then_some(NodeRole::Settler)).collect();
         Ok(Node { roles, ..node })
     }
 
