@@ -176,9 +176,7 @@ impl<'a> Procedure<'a> {
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
                 return Ok(FinishOutcome::Waiting(wait));
             }
-            let refunds =
-                !self.money.is_refunded().await? || self.treasury().cash_book().await?.lacks_refund();
-            if refunds {
+            if !self.money.is_refunded().await? || self.treasury().cash_book().await?.lacks_refund() {
                 self.step("refunding the sponsors");
                 Box::pin(self.money.refund_recorded(self.connected)).await?;
             }
@@ -188,7 +186,7 @@ impl<'a> Procedure<'a> {
             if let Err(objection) = gate::check(&report, &options.accept) {
                 return Ok(FinishOutcome::Stopped { report, objection });
             }
-            if refunds {
+            if !options.accept.contains(&FindingKind::ReleasedBeyondCredit) {
                 Box::pin(self.money.check_purses(&report)).await?;
             }
             self.step("writing the archive");

@@ -59,7 +59,14 @@ impl Money {
     /// Checks that no batch has released more than a report of the refunded books has found credited.
     pub(crate) async fn check_purses(&self, report: &Report) -> Result<()> {
         let credited = report.batches.iter().map(|line| (line.batch, line.credited)).collect();
-        refund::check_purses(&*self.sources.kv, self.manifest(), &credited).await.map_err(refund_error)
+        let checked = refund::check_purses(&*self.sources.kv, self.manifest(), &credited).await;
+        checked.map_err(|error| match error {
+            RefundError::Guard(why) => {
+                let fix = "Once the cause is known, add `--accept released_beyond_credit` and your reason as --reason.";
+                OpError::new(ErrorKind::Refused, format!("{why}\n{fix}"))
+            }
+            error => refund_error(error),
+        })
     }
 
     /// Returns true if every batch has been refunded.
