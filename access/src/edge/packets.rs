@@ -4,6 +4,8 @@
 //! Invariants: without `events=all`, a list holds only packets of the active event, and names no event. A look at
 //! no packet makes no call to storage.
 
+use std::collections::BTreeSet;
+
 use ticket::allowance::Chances;
 
 use super::*;
@@ -55,18 +57,22 @@ impl Edge {
         Ok(list)
     }
 
-    /// Returns those of these packets that are settled and are the user's.
+    /// Returns those of these packets that are settled and are the user's, each once.
     pub(crate) async fn look(
         &self,
         user: User,
-        packets: Vec<PacketId>,
+        mut packets: Vec<PacketId>,
     ) -> Result<Vec<ListedPacket>, Refusal> {
+        let mut seen = BTreeSet::new();
+        packets.retain(|packet| seen.insert(*packet));
         if packets.is_empty() {
             return Ok(Vec::new());
         }
         let opener = Arc::clone(&self.opener);
         let looking = async move { opener.look(&user, &packets).await.ok_or(NO_LIST) };
-        self.in_turn(user.id, Cost::Look, looking).await.unwrap_or(Err(NO_LIST))
+        let looked = self.in_turn(user.id, Cost::Look, looking).await.unwrap_or(Err(NO_LIST));
+        self.node.issuer.counters.lists_failed.fetch_add(looked.is_err().into(), Ordering::Relaxed);
+        looked
     }
 
     async fn look_at_ids(&self, user: User, ids: &str) -> Result<PacketList, Refusal> {

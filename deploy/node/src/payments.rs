@@ -391,12 +391,15 @@ impl Opener for Payments {
     }
 
     async fn look(&self, user: &User, packets: &[PacketId]) -> Option<Vec<ListedPacket>> {
-        let looked = self.look_at(user, packets).await;
-        looked
-            .inspect_err(
-                |failure| tracing::warn!(user = %user.id, %failure, "a user's packets cannot be read"),
-            )
-            .ok()
+        let failure = match self.look_at(user, packets).await {
+            Ok(packets) => return Some(packets),
+            Err(failure) => failure,
+        };
+        // A busy group refuses thousands of looks a second. The edge counts them.
+        if !failure.is_transient() {
+            tracing::warn!(user = %user.id, %failure, "a user's packets cannot be read");
+        }
+        None
     }
 
     async fn payout(&self, user: &User) -> Result<Payout, PayoutFailure> {
