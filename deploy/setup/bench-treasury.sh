@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
 # Measures the treasury and a restore: `bench-treasury.sh PROGRAM [PACKETS]`.
 #
-# A dev cluster follows an event, with a directory as its store. First the treasury is killed beside a standby. Then
-# payouts pause, and single users measure the time from an open to the log, among a paced crowd. The crowd
-# opens the other packets, and the store is restored. Needs an idle machine.
+# A dev cluster follows an event, with a directory as its store. First the treasury is killed beside a second one. Then
+# payouts pause, and one, two and four treasuries follow a crowd. Single users measure the time from an open to the
+# log, among a paced crowd. The crowd opens the other packets, and the store is restored. Needs an idle machine.
 set -euo pipefail
 PACED_SECONDS=40
+DIVIDED_PACKETS=40000
 program=$(realpath "$1")
 packets=${2:-1000000}
-if ((packets <= 3000 * PACED_SECONDS)); then
-  echo "the paced crowd alone opens $((3000 * PACED_SECONDS)) packets: name more" >&2
+early=$((3 * DIVIDED_PACKETS + 3000 * PACED_SECONDS))
+if ((packets <= early)); then
+  echo "the first crowds alone open $early packets: name more" >&2
   exit 2
 fi
 port=${BASE_PORT:-29100}
@@ -79,6 +81,20 @@ has_released() {
   [ "$("$program" payout status -o json | field builds 0 released_fen)" -ge "$1" ]
 }
 
+# Starts another treasury, as on a machine of its own.
+add_treasury() {
+  mkdir "$1"
+  cp -a cluster/{cluster.toml,secrets,tls} "$1"
+  "$program" treasury serve --dir "$1" >"$1.log" 2>&1 &
+}
+
+# Prints the processor time that these processes have taken, in microseconds.
+processor_us() {
+  local pid
+  for pid; do cat "/proc/$pid/stat"; done |
+    awk -v hz="$(getconf CLK_TCK)" '{ ticks += $14 + $15 } END { printf "%.0f", ticks * 1000000 / hz }'
+}
+
 crowd() {
   "$program" bench win --use-up bench --named --users "$1" --connections "$2" >&2
 }
@@ -99,25 +115,43 @@ await grep -qs 'may be closed' launch.log
 kill $!
 "$program" rules set finish_percent=1 pace_percent=10000 --yes >/dev/null
 
-mkdir standby
-cp -a cluster/{cluster.toml,secrets,tls} standby
-"$program" treasury serve --dir standby >standby.log 2>&1 &
+add_treasury heir
+await grep -qs 'share 2 of 2' heir.log
 win_and_open first-winner
 await is_paid first-winner
 kill -KILL "$("$program" dev status -o json | field treasury pid)"
 killed=$(now_ms)
-win_and_open standbys-winner
-await is_paid standbys-winner
-echo "a standby has paid $(($(now_ms) - killed)) ms after the kill"
+# Some of them are in the dead treasury's share.
+for winner in late-{1..6}; do win_and_open "$winner"; done
+for winner in late-{1..6}; do await is_paid "$winner"; done
+echo "the other treasury has paid $(($(now_ms) - killed)) ms after the kill"
 kill $!
 "$program" dev up >/dev/null
 
 "$program" payout pause --reason bench --yes >/dev/null
-paced=0
+"$program" rules set quota_per_s=50000 --yes >/dev/null
+treasuries=("$("$program" dev status -o json | field treasury pid)")
+opened=0
+for count in 1 2 4; do
+  while ((${#treasuries[@]} < count)); do
+    add_treasury "helper-${#treasuries[@]}"
+    treasuries+=($!)
+  done
+  # With a new share, each reads the earlier packets again.
+  sleep 15
+  before=$(processor_us "${treasuries[@]}")
+  crowd $DIVIDED_PACKETS 768
+  opened=$((opened + DIVIDED_PACKETS))
+  await has_released $((100 * opened))
+  taken=$(($(processor_us "${treasuries[@]}") - before))
+  echo "of $count treasuries, each takes $((taken / count / DIVIDED_PACKETS)) us for a packet of the event"
+done
+kill "${treasuries[@]:1}"
+sleep 15
+
 for rate in 1000 2000; do
   "$program" rules set quota_per_s=$((rate / 3)) --yes >/dev/null
   crowd $((rate * PACED_SECONDS)) $((rate / 4)) &
-  paced=$((paced + rate * PACED_SECONDS))
   probe_while $! "$rate" | sort -n | awk -v rate="$rate" '{ ms[NR] = $1 } END {
     printf "at %d a second, %d opens were logged after a median of %d ms, and at most %d ms\n",
       rate, NR, ms[int((NR + 1) / 2)], ms[NR]
@@ -126,7 +160,7 @@ for rate in 1000 2000; do
 done
 
 "$program" rules set quota_per_s=50000 --yes >/dev/null
-crowd $((packets - paced)) 768
+crowd $((packets - early)) 768
 await has_released $((100 * packets))
 "$program" backup save >&2
 "$program" dev down >/dev/null

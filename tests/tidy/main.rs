@@ -138,6 +138,7 @@ const PURE: &[&str] = &[
     "access/src/pacing.rs",
     "access/src/claim.rs",
     "access/src/claim/closing.rs",
+    "payment/src/reconcile/follow/share.rs",
     "payment/src/reconcile/tail.rs",
     "access/src/lifecycle.rs",
     "access/src/ownership/views.rs",

@@ -212,6 +212,18 @@ mutants! {
     OtherBatchAcked = "other-batch-acked",
     /// Each shard of the payers has the whole daily limit to itself.
     DailyLimitPerShard = "daily-limit-per-shard",
+    /// Every treasury follows the winners of the first one.
+    SharesAlike = "shares-alike",
+    /// A restore reads only what the first treasury has logged.
+    LanesUnread = "lanes-unread",
+    /// A restored cluster leaves the lanes of the log to the old one.
+    LanesNotTakenOver = "lanes-not-taken-over",
+    /// Results of the cores come in another order than their work.
+    CoresUnordered = "cores-unordered",
+    /// Reconcile asks a group for the rows after another group's last one.
+    GroupsShareCursor = "groups-share-cursor",
+    /// A deletion clears only the first partition of the queue.
+    OnePartitionErased = "one-partition-erased",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

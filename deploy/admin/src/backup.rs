@@ -3,6 +3,7 @@
 //! ```text
 //!   log/main/N      the catalogue: builds, snapshots, pages, the cluster's directory, people and revocations
 //!   log/BUILD/N     a build's records: activation, amendments, opens, releases, exports, holds and cash
+//!   log/BUILD.K/N   the opens and releases of a further treasury
 //!   blobs/…         large contents, in parts, which entries of the logs name
 //! ```
 //! Invariants: every object is encrypted and authenticated. A log has one order, and only the cluster that owns it
@@ -15,6 +16,7 @@ mod catalogue;
 pub mod controls;
 mod entry;
 mod keys;
+mod lanes;
 mod log;
 mod store;
 mod tree;

@@ -25,8 +25,8 @@ use tokio::time::{sleep, timeout};
 pub use self::judge::{EventFacts, Facts, NodeCertificate, WARN_DAYS, judge};
 pub use self::notice::{Code, Fix, Notice, WatchReport};
 pub use self::records::{
-    FollowerBeat, FollowerRecord, OpenedMark, SNAPSHOT_KEY, SnapshotRecord, TREASURY_KEY, TreasuryBeat,
-    TreasuryRecord, follower_key,
+    FollowerBeat, FollowerRecord, OpenedMark, SNAPSHOT_KEY, SnapshotRecord, TREASURIES_MAX, TREASURY_KEY,
+    TreasuryBeat, TreasuryRecord, follower_key,
 };
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
@@ -85,8 +85,8 @@ pub async fn keep_beating(connected: &Connected, build: BuildId) -> Infallible {
     }
 }
 
-/// Takes, renews or gives up the treasury's lease. Returns true if this instance holds it now. A standby's beat
-/// changes nothing.
+/// Takes, renews or gives up the treasury's lease. Returns true if this instance holds it now. The beat of
+/// another treasury asks for a share.
 pub async fn treasury_beat(connected: &Connected, beat: &TreasuryBeat) -> Result<bool> {
     post(connected, "/v1/watch/treasury", beat, TREASURY_BEAT_WITHIN).await
 }

@@ -1,12 +1,14 @@
 //! `hongbao treasury serve`: follows the events, and keeps the backup store up to date.
 //!
 //! ```text
-//!   every treasury     reads the store, and reports to the nodes; they give one of them a lease
-//!   the one with it    logs holds and revocations, saves snapshots, and attends to each unfinished event
+//!   every treasury     reports to the nodes, and attends to its share of each unfinished event's winners
+//!   the lease's holder also logs holds and revocations, and saves snapshots
 //! ```
-//! Invariants: it only makes calls, and opens no port. The lease avoids duplicate work, and no safety rests on it.
+//! Invariants: it only makes calls, and opens no port. Lease and shares avoid duplicate work, and no safety rests on
+//! them.
 
 mod attendant;
+mod duty;
 mod problems;
 
 use std::collections::BTreeSet;
@@ -21,7 +23,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
-use admin::watch::{self, TREASURY_BEAT_EVERY, TreasuryBeat};
+use admin::money::release::Share;
 use data_encoding::HEXLOWER;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -29,13 +31,14 @@ use kvsvr::api::Kv;
 use payment::records::StoreFault;
 use shell::cluster_dir::ClusterDir;
 use ticket::control::{EventRecord, EventState};
-use tokio::sync::watch::{Sender, channel};
+use tokio::sync::watch::channel;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use world::backoff::Backoff;
 use world::{Clock, UnixMs, rng};
 
-use self::attendant::Attendant;
+use self::attendant::{Attendant, task_of};
+use self::duty::Duty;
 use self::problems::Problems;
 use crate::{directory, snapshots};
 
@@ -43,10 +46,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const READ_STORE_EVERY: Duration = Duration::from_secs(2);
 /// Looks after which the controls are read although no command has run, while an event is unfinished.
 const FULL_LOOK_EVERY: u32 = 3;
-/// Time between two offers of the lease by a treasury that cannot read the store.
-const YIELD_EVERY: Duration = Duration::from_secs(60);
 const READING: &str = "reading the store, for which all releases wait";
 const REPORTING: &str = "reporting to the nodes";
+const LOGGING: &str = "logging holds and revocations";
+const SAVING: &str = "saving a backup";
 const SAVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// The parts that a treasury works with.
@@ -79,6 +82,7 @@ impl Service {
         let ServiceParts { connected, clock, directory, certificate_expires } = parts;
         let missing = "a treasury needs a backup store, and cluster.toml has no table [backup]: run `hongbao backup init`";
         let store = connected.store()?.context(ErrorKind::Invalid, missing)?;
+        store.keep_to_lane(0);
         let kv = Arc::new(clients::kv(&connected.cluster, &connected.net, None));
         let random = rng::secret_bytes().context(ErrorKind::Other, "naming this treasury")?;
         let instance = HEXLOWER.encode(&random[..8]);
@@ -101,77 +105,29 @@ impl Service {
         if let Err(taken_over) = shared.read_store().await {
             return taken_over;
         }
-        let (lease, mut has_lease) = channel(false);
+        let (assigned, duty) = channel(Duty::default());
         let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(shared).keep_beating(lease));
-        let work = async {
-            loop {
-                tracing::info!("standing by");
-                tokio::select! {
-                    biased;
-                    _ = has_lease.wait_for(|has_lease| *has_lease) => {}
-                    never = shared.keep_warm() => match never {},
-                }
-                tracing::info!("this treasury has the lease, and works");
-                tokio::select! {
-                    biased;
-                    _ = has_lease.wait_for(|has_lease| !*has_lease) => shared.problems.clear_all(),
-                    never = Shared::work(shared) => match never {},
-                }
-            }
-        };
+        tasks.spawn(Arc::clone(shared).keep_beating(assigned));
         tokio::select! {
             biased;
             taken_over = shared.keep_reading() => taken_over,
-            never = work => never,
+            never = Shared::follow_lease(shared, duty.clone()) => match never {},
+            never = shared.follow_share(duty) => match never {},
         }
     }
 
-    /// Gives the lease up, so that a standby need not wait for its end.
+    /// Gives its lease or share up, so that the others need not wait for its end.
     pub async fn leave(&self) {
         tracing::info!("stopping");
         self.0.leave().await;
     }
 }
 
+fn is_unfinished(event: &EventRecord) -> bool {
+    event.state != EventState::Ended && !event.is_migrated()
+}
+
 impl Shared {
-    fn beat(&self) -> TreasuryBeat {
-        let snapshots = self.store.snapshots().unwrap_or_default();
-        TreasuryBeat {
-            instance: self.instance.clone(),
-            snapshot_ms: snapshots.first().map(|newest| newest.saved_ms),
-            saved_settings: self.store.directory().ok().flatten().map(|saved| saved.settings),
-            certificate_expires_ms: self.certificate_expires,
-            problems: self.problems.lasting(),
-            is_leaving: false,
-        }
-    }
-
-    async fn leave(&self) {
-        let beat = TreasuryBeat { is_leaving: true, ..self.beat() };
-        // Otherwise the lease expires.
-        let _ = watch::treasury_beat(&self.connected, &beat).await;
-    }
-
-    async fn keep_beating(self: Arc<Shared>, lease: Sender<bool>) {
-        let mut yield_at = Instant::now();
-        loop {
-            // A standby may still reach the store. Without one, this treasury takes the lease again, and reports.
-            if *lease.borrow() && self.problems.lasts(READING) && yield_at <= Instant::now() {
-                self.leave().await;
-                sleep(2 * TREASURY_BEAT_EVERY).await;
-                yield_at = Instant::now() + YIELD_EVERY;
-            }
-            let answer = watch::treasury_beat(&self.connected, &self.beat()).await;
-            self.problems.note(REPORTING, answer.as_ref().err());
-            // Without an answer, the work goes on: it waits for the cluster by itself.
-            if let Ok(has_lease) = answer {
-                lease.send_replace(has_lease);
-            }
-            sleep(TREASURY_BEAT_EVERY).await;
-        }
-    }
-
     /// Reads the catalogue. It fails only if a restored cluster has taken the store over.
     async fn read_store(&self) -> Result<()> {
         let read = self.store.refresh().await;
@@ -198,11 +154,18 @@ impl Shared {
     /// Returns the events that have not ended; none while the cluster does not answer.
     async fn unfinished(&self) -> Vec<EventRecord> {
         let mut events = self.events().await.unwrap_or_default();
-        events.retain(|event| event.state != EventState::Ended && !event.is_migrated());
+        events.retain(is_unfinished);
         events
     }
 
-    /// Fetches the builds and their logs as a standby, so that it can begin at once.
+    /// Returns the unfinished events, and those whose problem an attendant has yet to take back.
+    async fn to_attend(&self) -> Vec<EventRecord> {
+        let mut events = self.events().await.unwrap_or_default();
+        events.retain(|event| is_unfinished(event) || self.problems.has(&task_of(event.build)));
+        events
+    }
+
+    /// Fetches the builds and their logs, so that it can take the first share at once.
     async fn keep_warm(&self) -> Infallible {
         loop {
             sleep(READ_STORE_EVERY).await;
@@ -215,16 +178,12 @@ impl Shared {
         }
     }
 
-    async fn work(shared: &Arc<Shared>) -> Infallible {
-        // On tasks of their own, so that a large snapshot delays no payment.
-        let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(shared).keep_controls());
-        tasks.spawn(Arc::clone(shared).keep_saving());
+    async fn attend(&self, share: Share) -> Infallible {
         let mut attended = BTreeSet::new();
         let mut attendants = FuturesUnordered::new();
         let mut looks = Box::pin(futures_util::stream::unfold(Duration::ZERO, async |pause| {
             sleep(pause).await;
-            Some((shared.unfinished().await, LOOK_EVERY))
+            Some((self.to_attend().await, LOOK_EVERY))
         }));
         loop {
             tokio::select! {
@@ -234,7 +193,7 @@ impl Shared {
                 }
                 Some(events) = looks.next() => {
                     for event in events.iter().filter(|event| attended.insert(event.build)) {
-                        attendants.push(Attendant::new(shared, event.build).run());
+                        attendants.push(Attendant::new(self, event.build, share).run());
                     }
                 }
             }
@@ -247,7 +206,7 @@ impl Shared {
             let look = if is_full { Look::Always } else { Look::AfterCommands };
             if self.store.check_owner().is_ok() {
                 let kept = controls::keep(&self.store, &*self.kv, look).await;
-                self.problems.note("logging holds and revocations", kept.err().as_ref());
+                self.problems.note(LOGGING, kept.err().as_ref());
             }
             sleep(LOOK_EVERY).await;
         }
@@ -259,7 +218,7 @@ impl Shared {
         let mut is_directory_saved = false;
         loop {
             let saved = self.save_if_due(&mut is_directory_saved).await;
-            self.problems.note("saving a backup", saved.as_ref().err());
+            self.problems.note(SAVING, saved.as_ref().err());
             // An attempt costs nothing while the store or the cluster is down, and a launch may wait for the next.
             if saved.is_ok() || self.problems.has(READING) || self.problems.has(REPORTING) {
                 backoff = new_backoff();

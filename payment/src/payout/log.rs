@@ -64,7 +64,8 @@ pub(crate) struct Addition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
     Release {
-        /// The build's total in the books at that moment. It reveals the releases of other directories.
+        /// The build's total in the books at that moment, which reveals the releases of other directories. It is 0
+        /// if followers divide the winners.
         before: Fen,
         ceiling: Fen,
         additions: Vec<Addition>,
@@ -135,10 +136,16 @@ impl PayoutLog {
     }
 
     pub(crate) async fn keep(&self, entry: &Entry) -> Result<(), LogError> {
-        let before = match entry {
-            Entry::Release { before, .. } => before.get(),
-            Entry::Purses(_) | Entry::Refund | Entry::Reviews(..) => 0,
+        let released = match entry {
+            Entry::Release { before, .. } => *before,
+            Entry::Purses(_) | Entry::Refund | Entry::Reviews(..) => Fen::ZERO,
         };
+        self.keep_at(released, entry).await
+    }
+
+    /// Records an entry behind those that were made while less was `released`.
+    pub(crate) async fn keep_at(&self, released: Fen, entry: &Entry) -> Result<(), LogError> {
+        let before = released.get();
         let bytes = entry.encode();
         // A failed attempt may have left the entry in a store uncounted, so that its loss would go unnoticed.
         let file = match self.records.is_in_store() {

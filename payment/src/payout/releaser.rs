@@ -100,12 +100,21 @@ pub struct Releaser {
     limits: Option<Limits>,
     log: Option<PayoutLog>,
     ceiling: Fen,
+    /// False if others release at the same time, into logs of their own.
+    is_alone: bool,
 }
 
 impl Releaser {
     /// Creates a releaser that signs with the build's finance key, up to a total of `ceiling` for the build.
     pub fn new(manifest: &Manifest, key: SigningKey, ceiling: Fen) -> Releaser {
-        Releaser { build: manifest.build, key, limits: Some(Limits::of(manifest)), log: None, ceiling }
+        let limits = Some(Limits::of(manifest));
+        Releaser { build: manifest.build, key, limits, log: None, ceiling, is_alone: true }
+    }
+
+    /// Leaves the build's total out of the log. Logs that are read while they grow would seem to lack releases.
+    #[must_use]
+    pub(crate) fn beside_others(self) -> Releaser {
+        Releaser { is_alone: false, ..self }
     }
 
     /// Has every release written to `log` before it can be stored.
@@ -180,7 +189,8 @@ impl Releaser {
             if let Some(log) = &self.log {
                 keep_holds(kv, log, &prepared.additions).await?;
                 let additions = prepared.additions.clone();
-                log.keep(&Entry::Release { before: released, ceiling: self.ceiling, additions }).await?;
+                let before = if self.is_alone { released } else { Fen::ZERO };
+                log.keep_at(released, &Entry::Release { before, ceiling: self.ceiling, additions }).await?;
             }
         }
         Ok(prepared)

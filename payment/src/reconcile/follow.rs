@@ -12,6 +12,8 @@
 //! that had claimed it names the row's user, or that process was killed before it could (`killed`). That holds
 //! for packets that were credited at once, too.
 //!
+//! Several followers can divide the winners (`share`). Each still reads all journals, and its sweeps pass all rows.
+//!
 //! The follower rejects nothing. It reads the event after the rows and chunks that it is about to judge, so it never
 //! judges the packets of an amendment by an earlier edition.
 //!
@@ -30,6 +32,7 @@ mod lookups;
 mod marks;
 mod outcome;
 mod records;
+mod share;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +58,7 @@ use self::lookups::{Lookup, Lookups};
 use self::marks::Spot;
 pub use self::outcome::{FollowError, Progress, Stop};
 use self::records::Records;
+pub use self::share::Share;
 use self::sweep::Sweep;
 use super::Sources;
 use super::audit::read_row;
@@ -104,6 +108,8 @@ pub struct Follower {
     /// Uptimes of the next comparison with the accounts, and of the next sweep that runs in any case.
     compare_at: Duration,
     sweep_at: Duration,
+    /// The opened money in the accounts when the last sweep began.
+    swept_fen: Option<u128>,
     unanswered: Option<Unanswered>,
     credited: Tally,
     released: Tally,
@@ -135,6 +141,7 @@ impl Follower {
             sweep: Sweep::default(),
             compare_at: Duration::ZERO,
             sweep_at: Duration::ZERO,
+            swept_fen: None,
             unanswered: None,
             credited: Tally::default(),
             released: Tally::default(),
@@ -148,6 +155,17 @@ impl Follower {
     #[must_use]
     pub fn with_delay(self, length: Duration) -> Follower {
         Follower { delay: Delay::new(length), ..self }
+    }
+
+    /// Leaves the other winners to other followers.
+    #[must_use]
+    pub fn with_share(self, share: Share) -> Follower {
+        let releaser = if share.is_divided() { self.releaser.beside_others() } else { self.releaser };
+        Follower { known: Known::of(share), releaser, ..self }
+    }
+
+    pub fn share(&self) -> Share {
+        self.known.share
     }
 
     /// Has it write nothing to the books. [`Follower::take_unreleased`] then returns every confirmed row.
@@ -339,8 +357,14 @@ impl Follower {
             });
         }
         let opened = u128::from(credited) + u128::from(total(AccountKind::Pending));
-        if opened != self.known.seen_fen() || self.sweep_at <= now {
+        // The accounts do not say whose money they hold, so a share only knows whether it has changed.
+        let has_unseen = match self.share() {
+            Share::WHOLE => opened != self.known.seen_fen(),
+            _ => self.swept_fen != Some(opened),
+        };
+        if has_unseen || self.sweep_at <= now {
             self.sweep.begin();
+            self.swept_fen = Some(opened);
             self.sweep_at = now + SWEEP_EVERY;
         }
         self.compare_at = now + COMPARE_EVERY;

@@ -31,7 +31,7 @@ fn the_treasury_pays_through_an_amendment_after_the_terminal_is_killed_and_no_bu
 
 #[test]
 #[ignore = "long: waits for the end of a lease"]
-fn a_standby_on_another_machine_pays_after_the_first_treasury_is_killed() {
+fn a_treasury_on_another_machine_pays_its_share_and_all_after_the_first_is_killed() {
     let mut company = Company::with_store(BackEnd::EmbeddedWallet);
     let machine = company.file("standby");
     for name in ["cluster.toml", "secrets", "tls"] {
@@ -40,8 +40,10 @@ fn a_standby_on_another_machine_pays_after_the_first_treasury_is_killed() {
     fs::remove_file(machine.join("secrets/session.key")).expect("only the operators' machine has it");
     company.launch_and_close_terminal("--follow");
     let _standby = company.start_on_screen(company.bare_command("treasury serve --dir HOME/standby"));
-    eventually("the second treasury stands by", || company.screen().contains("standing by").then_some(()));
-    company.win("mei");
+    eventually("the second treasury has a share", || company.screen().contains("share 2 of 2").then_some(()));
+    for user in ["mei", "ann", "bo", "chen", "dai", "eli"] {
+        company.win(user);
+    }
     company.check_paid_except(&[]);
 
     company.end_treasury("KILL");

@@ -16,7 +16,10 @@ use ticket::digest::Digest;
 use super::blob::Blob;
 
 /// The format of a backup store.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
+/// The format of all entries but those that list a lane. Programs that would overlook the lane refuse those.
+const FIRST_FORMAT: u32 = 1;
+pub(super) const LANE_PREFIX: &str = "lanes/";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -74,7 +77,9 @@ impl<T> Entry<T> {
 
 impl Entry {
     pub fn new(previous: Option<Digest>, cluster: &str, takes_over: bool, items: Vec<Item>) -> Entry {
-        Entry { format: FORMAT, previous, cluster: cluster.to_owned(), takes_over, items }
+        let lists_lane = items.iter().any(|item| item.name.starts_with(LANE_PREFIX));
+        let format = if lists_lane { FORMAT } else { FIRST_FORMAT };
+        Entry { format, previous, cluster: cluster.to_owned(), takes_over, items }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -97,7 +102,7 @@ impl Entry {
         let (header, mut contents) = bytes.split_at_checked(len as usize)?;
         let header: Entry<usize> = serde_json::from_slice(header).ok()?;
         let entry = header.map_inline(|len| contents.split_off(..*len).map(<[u8]>::to_vec))?;
-        let is_whole = entry.format == FORMAT && contents.is_empty();
+        let is_whole = (FIRST_FORMAT..=FORMAT).contains(&entry.format) && contents.is_empty();
         (is_whole && entry.items.iter().all(|item| is_contained(&item.name))).then_some(entry)
     }
 }
@@ -123,6 +128,13 @@ mod tests {
         assert_eq!(with_note("begun").encode(), bytes);
         assert_eq!(Entry::decode(&bytes), Some(with_note("begun")));
         assert_eq!(Entry::decode(&bytes[..bytes.len() - 1]), None);
+    }
+
+    #[test]
+    fn an_entry_that_lists_a_lane_has_a_format_that_earlier_programs_refuse() {
+        let bytes = with_note("lanes/1").encode();
+        assert!(bytes[4..].starts_with(br#"{"format":2,"#));
+        assert_eq!(Entry::decode(&bytes), Some(with_note("lanes/1")));
     }
 
     #[test]

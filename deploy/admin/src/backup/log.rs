@@ -52,6 +52,8 @@ pub(super) struct Site {
     pub cluster: String,
     /// True once the logs go on in this machine's copy alone.
     pub is_detached: AtomicBool,
+    /// The lane to which a treasury writes files; 0 is the build's own log. `None` for a command.
+    pub lane: Mutex<Option<u32>>,
 }
 
 pub(super) struct Log {
@@ -59,6 +61,7 @@ pub(super) struct Log {
     /// The main log, unless this is it. It decides between two clusters that take the store over at the same time.
     catalogue: Option<Arc<Log>>,
     name: String,
+    /// The folder of the files.
     folder: PathBuf,
     position: Mutex<Position>,
     /// Held while the store is read or written.
@@ -87,6 +90,11 @@ impl Log {
             position: position.into(),
             turn: turn.into(),
         }
+    }
+
+    /// Opens the copy of another log, whose files go to this one's folder.
+    pub fn open_beside(&self, name: &str) -> Log {
+        Log { folder: self.folder.clone(), ..Log::open(&self.site, name, self.catalogue.clone()) }
     }
 
     pub fn folder(&self) -> &Path {
@@ -259,7 +267,7 @@ impl Log {
         let entries = self.entries();
         if turn.has_unsaved_notes || entries >= turn.saved + UNSAVED_MAX {
             let position = self.position.lock().clone();
-            off_the_scheduler(|| position.save(&*self.site.disk, &self.folder))?;
+            off_the_scheduler(|| position.save(&*self.site.disk, &self.site.cache.join(&self.name)))?;
             turn.saved = entries;
             turn.has_unsaved_notes = false;
         }

@@ -24,6 +24,7 @@ use world::{UnixMs, rng};
 use super::blob::Blob;
 use super::catalogue::{StoredBuild, StoredDirectory, StoredSnapshot, expired_snapshots};
 use super::keys::{BucketKeys, StoreKey};
+use super::lanes::BuildLog;
 use super::log::{Log, Site};
 use super::vault::Vault;
 use crate::config::{Backup, Cluster, Location};
@@ -37,7 +38,7 @@ const REGION_DEFAULT: &str = "us-east-1";
 pub struct Store {
     site: Arc<Site>,
     pub(super) main: Arc<Log>,
-    builds: Mutex<BTreeMap<BuildId, Arc<Log>>>,
+    builds: Mutex<BTreeMap<BuildId, Arc<BuildLog>>>,
     /// The length of the cluster's journal when this process last logged its controls. It is locked while they are
     /// read and logged, so that older ones never follow newer ones.
     pub(super) controls_seen: tokio::sync::Mutex<Option<u64>>,
@@ -97,8 +98,9 @@ impl Store {
     ) -> Store {
         let cache = backup.cache_dir.join(key.fingerprint());
         let vault = Vault { objects, key, url: backup.url.clone() };
+        let is_detached = AtomicBool::new(false);
         let site =
-            Site { vault, disk, cache, cluster: cluster.to_owned(), is_detached: AtomicBool::new(false) };
+            Site { vault, disk, cache, cluster: cluster.to_owned(), is_detached, lane: Mutex::default() };
         let site = Arc::new(site);
         let main = Arc::new(Log::open(&site, MAIN, None));
         Store { site, main, builds: Mutex::default(), controls_seen: tokio::sync::Mutex::default() }
@@ -128,17 +130,24 @@ impl Store {
         self.main.owner()
     }
 
-    fn log_of(&self, build: BuildId) -> Arc<Log> {
-        let open = || Arc::new(Log::open(&self.site, &build.to_string(), Some(Arc::clone(&self.main))));
+    fn log_of(&self, build: BuildId) -> Arc<BuildLog> {
+        let open = || Arc::new(BuildLog::open(&self.site, build, &self.main));
         Arc::clone(self.builds.lock().entry(build).or_insert_with(open))
     }
 
-    fn folder_of(&self, log: &Arc<Log>) -> RecordFolder {
-        RecordFolder::in_store(Arc::clone(&self.site.disk), log.folder(), Arc::clone(log) as _)
+    pub fn records(&self, build: BuildId) -> RecordFolder {
+        let log = self.log_of(build);
+        RecordFolder::in_store(Arc::clone(&self.site.disk), log.main.folder(), Arc::clone(&log) as _)
     }
 
-    pub fn records(&self, build: BuildId) -> RecordFolder {
-        self.folder_of(&self.log_of(build))
+    /// Has a treasury write its files to the lane of its share, and leave the other lanes unread.
+    pub fn keep_to_lane(&self, number: u32) {
+        *self.site.lane.lock() = Some(number);
+    }
+
+    /// Reads a build's log with all its lanes, also on a treasury.
+    pub async fn read_build(&self, build: BuildId) -> Result<()> {
+        Ok(self.log_of(build).read_all().await?)
     }
 
     /// Returns the number of entries in a build's log.
@@ -179,9 +188,8 @@ impl Store {
     pub async fn read_all(&self) -> Result<()> {
         self.refresh().await?;
         for StoredBuild { build, .. } in self.builds()? {
-            let log = self.log_of(build);
-            log.refresh().await?;
-            if log.entries() == 0 {
+            self.read_build(build).await?;
+            if self.entries(build) == 0 {
                 return Err(self.site.vault.damage(&format!("log/{build}"), "is missing").into());
             }
         }
@@ -231,7 +239,7 @@ impl Store {
     }
 
     pub(super) fn catalogue(&self) -> RecordFolder {
-        self.folder_of(&self.main)
+        RecordFolder::in_store(Arc::clone(&self.site.disk), self.main.folder(), Arc::clone(&self.main) as _)
     }
 
     pub(super) async fn set(&self, name: &str, value: &(impl Serialize + Sync)) -> Result<()> {

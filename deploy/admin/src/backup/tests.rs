@@ -223,3 +223,51 @@ async fn the_store_key_does_not_open_the_saved_directory() {
     let trusted = first.fetch_directory(&operators, &forged).await;
     assert_eq!(trusted.expect_err("forged").kind, ErrorKind::Unverified);
 }
+
+/// Returns the records of a treasury that has this share.
+fn treasury(site: &Site, lane: u32) -> RecordFolder {
+    let store = site.machine(&format!("treasury-{lane}"), "old");
+    store.keep_to_lane(lane);
+    store.records(BUILD)
+}
+
+#[tokio::test]
+async fn a_command_reads_every_lane_and_a_treasury_none_but_its_own() {
+    let (site, command) = Site::new().await;
+    let treasuries = [0, 1, 2].map(|lane| treasury(&site, lane));
+    for (lane, records) in treasuries.iter().enumerate() {
+        add_file(records, &format!("payouts/{lane}")).await.expect("appended");
+    }
+    let files = async |records: &RecordFolder| {
+        records.refresh().await.expect("read");
+        records.list("payouts").expect("listed")
+    };
+    assert_eq!(files(&command.records(BUILD)).await, ["0", "1", "2"]);
+    assert_eq!(files(&treasuries[0]).await, ["0"]);
+    assert_eq!(files(&treasuries[2]).await, ["0", "2"]);
+}
+
+#[tokio::test]
+async fn a_replaced_cluster_can_neither_write_to_a_lane_nor_begin_one() {
+    let (site, _old) = Site::new().await;
+    let [working, late] = [1, 2].map(|lane| treasury(&site, lane));
+    add_file(&working, "payouts/early").await.expect("appended");
+    let new = site.machine("new", "new");
+    new.take_over().await.expect("taken over");
+    assert_eq!(new.records(BUILD).list("payouts").expect("listed"), ["early"]);
+    for records in [working, late] {
+        let refusal = add_file(&records, "payouts/late").await.expect_err("replaced");
+        assert_eq!(refusal.fault(), Some(StoreFault::TakenOver));
+    }
+    new.keep_to_lane(1);
+    add_file(&new.records(BUILD), "payouts/restored").await.expect("the lane is the new cluster's");
+}
+
+#[tokio::test]
+async fn a_lane_that_is_gone_is_noticed() {
+    let (site, _old) = Site::new().await;
+    add_file(&treasury(&site, 1), "payouts/1").await.expect("appended");
+    fs::remove_dir_all(site.root().join(format!("log/{BUILD}.1"))).expect("removed");
+    let refusal = site.machine("new", "new").read_all().await.expect_err("incomplete");
+    assert!(refusal.message.contains(&format!("log/{BUILD}.1")), "{refusal}");
+}

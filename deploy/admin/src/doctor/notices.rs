@@ -17,7 +17,11 @@ pub(super) fn check_notices(checks: &mut Checks, report: &WatchReport) {
     let treasury =
         warnings(report, &[Code::TreasuryDown, Code::TreasuryProblem, Code::TreasuryCertificateExpiring]);
     if report.is_treasury_running || !treasury.is_empty() {
-        checks.add("treasury", "a treasury runs, and reports no problem", treasury);
+        let fine = match report.following_treasuries {
+            0 | 1 => "a treasury runs, and reports no problem".to_owned(),
+            several => format!("{several} treasuries divide the winners, and report no problem"),
+        };
+        checks.add("treasury", &fine, treasury);
     }
     let others = warnings(report, &[Code::SiteCertificateExpiring, Code::Other]);
     if !others.is_empty() {

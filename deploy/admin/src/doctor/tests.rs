@@ -112,7 +112,7 @@ fn two_treasurers_need_valid_tokens() {
 fn each_notice_is_one_warning_unless_another_check_has_its_fact() {
     for code in Code::ALL.into_iter().chain([Code::Other]) {
         let notice = Notice { code, build: None, en: String::new(), zh: String::new(), command: None };
-        let report = WatchReport { is_treasury_running: false, notices: vec![notice] };
+        let report = WatchReport { notices: vec![notice], ..WatchReport::default() };
         let mut checks = Checks::default();
         check_notices(&mut checks, &report);
         checks.add("treasurers", "", token_warnings(&report));

@@ -17,7 +17,7 @@ use crate::error::{Context, ErrorKind, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::{self, copies};
 use crate::money::release::{
-    ApprovedLimits, Ending, FollowOptions, Followed, Progress, SETTLED_WITHIN, Treasury,
+    ApprovedLimits, Ending, FollowOptions, Followed, Progress, SETTLED_WITHIN, Share, Treasury,
 };
 use crate::security::agenda::{self, AgendaStep, PayLimits};
 use crate::text::{local_time, span};
@@ -56,8 +56,19 @@ impl<'a> Procedure<'a> {
         delay: Option<Duration>,
         tell: &'a mut (dyn FnMut(&Progress) + Send),
     ) -> Pending<'a, Option<Followed>> {
+        self.follow_share(Share::WHOLE, delay, tell)
+    }
+
+    /// Does the same for a share of the winners.
+    pub fn follow_share(
+        self,
+        share: Share,
+        delay: Option<Duration>,
+        tell: &'a mut (dyn FnMut(&Progress) + Send),
+    ) -> Pending<'a, Option<Followed>> {
         Box::pin(async move {
             let mut options = FollowOptions {
+                share,
                 delay,
                 reason: self.reason.to_owned(),
                 is_renewed: true,
@@ -91,7 +102,7 @@ impl<'a> Procedure<'a> {
             self.money.remember_delay(self.connected, delay, self.reason).await?;
             options.delay = None;
         }
-        if !self.await_first_slot().await? {
+        if !self.await_first_slot(options.share).await? {
             return Ok(FollowRun::Ended(None));
         }
         build.records.refresh().await?;
@@ -130,7 +141,7 @@ impl<'a> Procedure<'a> {
 
     /// Waits until packets go out, because the first release starts the time that a back end allows. Returns false
     /// if there is nothing to follow.
-    async fn await_first_slot(&self) -> Result<bool> {
+    async fn await_first_slot(&self, share: Share) -> Result<bool> {
         let mut told = None;
         let mut poll = Poll::endless();
         let mut push_at = Instant::now() + PUSH_EVERY;
@@ -153,7 +164,7 @@ impl<'a> Procedure<'a> {
                     self.frontend.while_following()
                 ));
             }
-            self.supply_nodes(&mut push_at).await;
+            self.supply_nodes(share, &mut push_at).await;
             poll.again().await;
         }
     }
@@ -174,7 +185,7 @@ impl<'a> Procedure<'a> {
         let mut push_at = Instant::now() + PUSH_EVERY;
         loop {
             sleep(LOOK_EVERY).await;
-            self.supply_nodes(&mut push_at).await;
+            self.supply_nodes(options.share, &mut push_at).await;
             let Ok((event, _)) = event::active(self.connected).await else { continue };
             let plan = Some((event.manifest, event.last_ticket_ends()));
             if event.build != self.build.manifest.build || plan == seen {
@@ -211,9 +222,10 @@ impl<'a> Procedure<'a> {
         Ok(approved)
     }
 
-    /// Sends keys and files to nodes that have returned, if that is due. A failure waits for the next time.
-    async fn supply_nodes(&self, push_at: &mut Instant) {
-        if Instant::now() < *push_at {
+    /// Sends keys and files to nodes that have returned, if that is due and this is the first follower. A failure
+    /// waits for the next time.
+    async fn supply_nodes(&self, share: Share, push_at: &mut Instant) {
+        if !share.is_first() || Instant::now() < *push_at {
             return;
         }
         *push_at = Instant::now() + PUSH_EVERY;

@@ -13,6 +13,7 @@ pub mod coverage;
 pub mod delay;
 mod ending;
 mod follow_loop;
+mod following;
 pub(crate) mod payable;
 mod recorder;
 pub(super) mod replaced_orders;
@@ -30,21 +31,16 @@ use payment::payout::releaser::{Obstacle, Releaser};
 use payment::payout::settings::{Backend, Settings};
 use payment::payout::store::{self, StoreError};
 use payment::payout::sums::Sums;
-pub use payment::reconcile::follow::Progress;
-use payment::reconcile::follow::{Follower, Stop};
+pub use payment::reconcile::follow::{Progress, Share};
 use payment::reconcile::release_run::{ReleaseRunError, release};
-use payment::reconcile::{FindingKind, ReconcileError, Report, Sources};
+use payment::reconcile::{FindingKind, ReconcileError, Report};
 use queue::api::Queue;
-use serde_json::json;
 use ticket::id::BuildId;
 use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 use world::{Clock, UnixMs};
 
-use self::cluster_clock::ClusterClock;
-use self::collector::Collector;
 pub use self::ending::{ApprovedLimits, Ending, Followed};
-use self::follow_loop::FollowLoop;
 pub use self::revision::{Revision, RevisionPlan};
 pub use self::terms::FORMAT as TERMS_FORMAT;
 use self::terms::{Outset, RequestedTerms};
@@ -54,7 +50,6 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::money::cash::check_way;
 use crate::money::payout::{self, PayoutRequest, PayoutStep};
-use crate::money::users::UserIds;
 use crate::money::{Money, gate};
 use crate::security::accepted::Accepted;
 use crate::security::journal::End;
@@ -92,6 +87,8 @@ pub struct FollowOptions {
     pub accept: Vec<FindingKind>,
     /// True if the caller renews ceiling and end after an amendment, so that nobody needs a warning about them.
     pub is_renewed: bool,
+    /// The winners that it follows, if treasuries divide them.
+    pub share: Share,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -269,58 +266,6 @@ impl Treasury {
         })
     }
 
-    /// Credits and releases packets as they are opened, and calls `tell` a few times a second. `Refused` until
-    /// a second treasurer has approved it. Once it has begun, it waits out failures of the cluster.
-    pub fn follow<'a>(
-        &'a self,
-        connected: &'a Connected,
-        options: &'a FollowOptions,
-        tell: &'a mut (dyn FnMut(&Progress) + Send),
-    ) -> BoxFuture<'a, Result<Followed>> {
-        Box::pin(async move {
-            let limits = self.plan_follow(connected, options).await?;
-            let ApprovedLimits { terms, ceiling, until, delay, accept } = limits.clone();
-            let clock = Arc::new(ClusterClock::ask(connected, &self.money.sources().clock).await?);
-            let sources = Sources { clock: Arc::clone(&clock) as _, ..self.money.sources().clone() };
-            let releaser = self.releaser(ceiling)?;
-            let follower = Follower::open(sources, releaser, &accept);
-            let follower = follower.context(ErrorKind::Unverified, "reading the build")?.with_delay(delay);
-            let collector = Collector::open(connected, self.kv(), &self.build)?;
-            let accept = gate::findings_to_follow(&accept, ceiling);
-            let shorter_delay_ms = self.money.shorter_delay_ms(connected, delay).await?;
-            let request = Request { terms, ceiling, until: Some(until), accept, shorter_delay_ms };
-            // First, so that the second treasurer sees it. After a restore, only the build directory may have it.
-            if shorter_delay_ms.is_none() && (options.delay.is_some() || connected.cluster.treasurers > 1) {
-                self.money.remember_delay(connected, delay, &options.reason).await?;
-            }
-            self.obtain_grant(connected, request, &options.reason).await?;
-
-            let mut follow_loop = FollowLoop::new(follower, &collector, &self.build, &*clock, &limits)?;
-            follow_loop.is_renewed = options.is_renewed;
-            follow_loop.controls = connected.store()?.map(|store| (store, self.kv()));
-            let is_delay_shared = connected.cluster.treasurers > 1 || follow_loop.controls.is_some();
-            follow_loop.delay_from = is_delay_shared.then(|| self.kv());
-            let ending = tokio::select! {
-                biased;
-                error = collector.run() => Err(error),
-                ending = follow_loop.run(tell) => ending,
-                () = clock.keep_in_step(connected) => unreachable!("it never returns"),
-            };
-            let progress = follow_loop.progress();
-            let changes = changes(progress.credited.count, progress.released);
-            let followed = match ending {
-                Ok(ending) => Ok(Followed { progress, user_ids: self.user_ids(&ending).await, ending }),
-                Err(error) => Err(error),
-            };
-            let end = match &followed {
-                Ok(followed) => End::of(&followed.verdict(), changes),
-                Err(_) => End::of(&followed, changes),
-            };
-            self.finish(connected, end).await;
-            followed
-        })
-    }
-
     fn releaser(&self, ceiling: Fen) -> Result<Releaser> {
         Ok(Releaser::new(&self.build.manifest, self.key()?, ceiling).keeping(self.build.payout_log()))
     }
@@ -353,12 +298,6 @@ impl Treasury {
         };
         kind.unless(self.now() < until, || message)?;
         Ok(until)
-    }
-
-    /// Looks up the users that a finding names. If that fails, they are shown by their numbers.
-    async fn user_ids(&self, ending: &Ending) -> UserIds {
-        let Ending::Finding(Stop::Finding(finding)) = ending else { return UserIds::default() };
-        UserIds::of(self.kv(), &json!(finding)).await.unwrap_or_default()
     }
 
     pub(crate) fn key(&self) -> Result<SigningKey> {

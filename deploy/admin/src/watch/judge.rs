@@ -116,7 +116,9 @@ pub fn judge(facts: &Facts) -> WatchReport {
     notices.extend(backups::snapshot_notice(facts));
     notices.extend(backups::settings_notice(facts));
     notices.extend(credentials::notices(facts));
-    WatchReport { is_treasury_running: facts.running_treasury().is_some(), notices }
+    let treasury = facts.running_treasury();
+    let following_treasuries = treasury.map_or(0, |treasury| treasury.followers().len());
+    WatchReport { is_treasury_running: treasury.is_some(), following_treasuries, notices }
 }
 
 fn treasury_notices(facts: &Facts) -> Vec<Notice> {
@@ -134,7 +136,7 @@ fn treasury_notices(facts: &Facts) -> Vec<Notice> {
         let zh = format!("财务服务报告：{text}");
         Notice::new(Code::TreasuryProblem, en, zh, None)
     };
-    treasury.problems.iter().map(notice).collect()
+    treasury.all_problems().into_iter().map(notice).collect()
 }
 
 fn back_end_notice(facts: &Facts) -> Option<Notice> {

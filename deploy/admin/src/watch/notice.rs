@@ -176,6 +176,9 @@ impl Notice {
 pub struct WatchReport {
     /// True while a treasury holds the lease.
     pub is_treasury_running: bool,
+    /// The number of treasuries that divide the winners.
+    #[serde(default)]
+    pub following_treasuries: usize,
     pub notices: Vec<Notice>,
 }
 

@@ -2,15 +2,17 @@
 //!
 //! ```text
 //!   hongbao/watch/follower/<build>    FollowerRecord   deleted with the event, and in no archive
-//!   hongbao/watch/treasury            TreasuryRecord   the lease, and its holder's last beat
+//!   hongbao/watch/treasury            TreasuryRecord   the lease, and each treasury's last beat
 //!   hongbao/watch/snapshot            SnapshotRecord   the last snapshot of a cluster without a store
 //! ```
 //! No node mirrors these records, so a beat costs one small write.
 //!
-//! Invariant: no money depends on them. The lease only keeps two treasuries from doing the same work.
+//! Invariant: no money depends on them. The lease and the shares only keep treasuries from doing the same work.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use payment::reconcile::follow::Share;
 use serde::{Deserialize, Serialize};
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
@@ -26,6 +28,8 @@ pub(super) const FOLLOWER_SILENT_AFTER: Duration = Duration::from_secs(30);
 pub(super) const LEASE_FOR: Duration = Duration::from_secs(6);
 /// Time between two comparisons of a follower's mark with the books.
 const MARK_EVERY_MS: u64 = 60_000;
+/// Maximum number of treasuries that work side by side. Further ones stand by.
+pub const TREASURIES_MAX: usize = 64;
 const PROBLEMS_MAX: usize = 5;
 const PROBLEM_CHARS_MAX: usize = 400;
 
@@ -98,6 +102,26 @@ pub struct TreasuryBeat {
     /// True if the instance gives the lease up. Only `instance` and `problems` are read then.
     #[serde(default)]
     pub is_leaving: bool,
+    /// True if it agrees to divide the winners. Otherwise the lease's holder follows all, and another treasury none.
+    #[serde(default)]
+    pub divides: bool,
+    /// True if it has stopped at a finding. The lease's holder then follows alone, and meets it too.
+    #[serde(default)]
+    pub has_finding: bool,
+}
+
+/// A treasury that runs beside the lease's holder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Helper {
+    pub until_ms: UnixMs,
+    pub divides: bool,
+    pub has_finding: bool,
+    pub problems: Vec<String>,
+}
+
+/// Returns true until `until`. A time from a clock that was far ahead would otherwise never pass.
+fn lasts(until: UnixMs, now: UnixMs) -> bool {
+    now < until && until <= now.plus(2 * LEASE_FOR)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,12 +134,36 @@ pub struct TreasuryRecord {
     pub saved_settings: Option<Digest>,
     pub certificate_expires_ms: Option<UnixMs>,
     pub problems: Vec<String>,
+    #[serde(default)]
+    pub divides: bool,
+    /// The other treasuries, by their instances. Each beat drops those that are silent.
+    #[serde(default)]
+    pub helpers: BTreeMap<String, Helper>,
 }
 
 impl TreasuryRecord {
-    /// Returns true while the lease lasts. One from a clock that was far ahead would otherwise never end.
+    /// Returns true while the lease lasts.
     pub fn is_running(&self, now: UnixMs) -> bool {
-        now < self.until_ms && self.until_ms <= now.plus(2 * LEASE_FOR)
+        lasts(self.until_ms, now)
+    }
+
+    /// Returns the instances that follow, in the order of their shares.
+    pub fn followers(&self) -> Vec<&str> {
+        let is_divided = self.divides && !self.helpers.values().any(|helper| helper.has_finding);
+        let helpers = self.helpers.iter().filter(|(_, helper)| is_divided && helper.divides);
+        [&self.instance].into_iter().chain(helpers.map(|(name, _)| name)).map(String::as_str).collect()
+    }
+
+    /// Returns an instance's share of the winners; `None` if it stands by.
+    pub fn share_of(&self, instance: &str) -> Option<Share> {
+        let followers = self.followers();
+        let number = followers.iter().position(|follower| *follower == instance)?;
+        Some(Share { number: number.try_into().ok()?, count: followers.len().try_into().ok()? })
+    }
+
+    /// Returns the distinct problems of all treasuries.
+    pub fn all_problems(&self) -> BTreeSet<&String> {
+        self.problems.iter().chain(self.helpers.values().flat_map(|helper| &helper.problems)).collect()
     }
 
     /// Returns true just after a treasury with problems has offered its lease to a standby. Without one, it comes back.
@@ -127,22 +175,34 @@ impl TreasuryRecord {
     pub fn after(stored: Option<TreasuryRecord>, beat: &TreasuryBeat, now: UnixMs) -> Option<TreasuryRecord> {
         let problems = beat.problems.iter().take(PROBLEMS_MAX);
         let problems = problems.map(|text| excerpt(text, PROBLEM_CHARS_MAX)).collect();
-        if beat.is_leaving {
-            let own = stored.filter(|stored| stored.instance == beat.instance && stored.is_running(now))?;
-            return Some(TreasuryRecord { until_ms: now, problems, ..own });
+        let until_ms = now.plus(LEASE_FOR);
+        let mut helpers = stored.as_ref().map(|stored| stored.helpers.clone()).unwrap_or_default();
+        helpers.retain(|instance, helper| *instance != beat.instance && lasts(helper.until_ms, now));
+        match stored {
+            Some(stored) if stored.instance != beat.instance && stored.is_running(now) => {
+                if !beat.is_leaving && helpers.len() + 1 < TREASURIES_MAX {
+                    let TreasuryBeat { divides, has_finding, .. } = *beat;
+                    helpers
+                        .insert(beat.instance.clone(), Helper { until_ms, divides, has_finding, problems });
+                }
+                (helpers != stored.helpers).then_some(TreasuryRecord { helpers, ..stored })
+            }
+            stored if beat.is_leaving => {
+                let own = stored.filter(|stored| stored.is_running(now))?;
+                Some(TreasuryRecord { until_ms: now, problems, ..own })
+            }
+            stored => Some(TreasuryRecord {
+                format: FORMAT,
+                instance: beat.instance.clone(),
+                until_ms,
+                snapshot_ms: beat.snapshot_ms.or(stored.and_then(|stored| stored.snapshot_ms)),
+                saved_settings: beat.saved_settings,
+                certificate_expires_ms: beat.certificate_expires_ms,
+                problems,
+                divides: beat.divides,
+                helpers,
+            }),
         }
-        if stored.as_ref().is_some_and(|stored| stored.instance != beat.instance && stored.is_running(now)) {
-            return None;
-        }
-        Some(TreasuryRecord {
-            format: FORMAT,
-            instance: beat.instance.clone(),
-            until_ms: now.plus(LEASE_FOR),
-            snapshot_ms: beat.snapshot_ms.or(stored.and_then(|stored| stored.snapshot_ms)),
-            saved_settings: beat.saved_settings,
-            certificate_expires_ms: beat.certificate_expires_ms,
-            problems,
-        })
     }
 }
 
@@ -161,7 +221,7 @@ mod tests {
     const START: UnixMs = UnixMs(1_000_000);
 
     fn beat(instance: &str) -> TreasuryBeat {
-        TreasuryBeat { instance: instance.to_owned(), ..TreasuryBeat::default() }
+        TreasuryBeat { instance: instance.to_owned(), divides: true, ..TreasuryBeat::default() }
     }
 
     fn leaving(instance: &str) -> TreasuryBeat {
@@ -172,10 +232,50 @@ mod tests {
         TreasuryRecord::after(None, &TreasuryBeat { snapshot_ms: Some(UnixMs(7)), ..beat("first") }, START)
     }
 
+    fn held_by_three() -> Option<TreasuryRecord> {
+        let of_two = TreasuryRecord::after(held_by_first(), &beat("second"), START);
+        TreasuryRecord::after(of_two, &beat("third"), START)
+    }
+
+    fn followers_after(beat: &TreasuryBeat, now: UnixMs) -> String {
+        TreasuryRecord::after(held_by_three(), beat, now).expect("a change").followers().join(" ")
+    }
+
     #[test]
-    fn a_standby_changes_nothing_while_the_lease_lasts() {
-        assert_eq!(TreasuryRecord::after(held_by_first(), &beat("second"), START), None);
+    fn further_treasuries_get_shares_and_leave_the_lease_alone() {
+        let record = held_by_three().expect("stored");
+        let shares = ["first", "second", "third"].map(|instance| record.share_of(instance));
+        assert_eq!(shares, [0, 1, 2].map(|number| Some(Share { number, count: 3 })));
+        assert_eq!(Some(TreasuryRecord { helpers: BTreeMap::new(), ..record }), held_by_first());
         assert_eq!(TreasuryRecord::after(held_by_first(), &leaving("second"), START), None);
+    }
+
+    #[test]
+    fn a_treasury_that_leaves_declines_or_is_silent_loses_its_share() {
+        assert_eq!(followers_after(&leaving("second"), START), "first third");
+        assert_eq!(followers_after(&TreasuryBeat { divides: false, ..beat("third") }, START), "first second");
+        assert_eq!(followers_after(&beat("first"), START.plus(LEASE_FOR)), "first");
+    }
+
+    #[test]
+    fn the_holder_follows_alone_if_it_declines_to_divide_or_another_has_a_finding() {
+        assert_eq!(followers_after(&TreasuryBeat { has_finding: true, ..beat("third") }, START), "first");
+        assert_eq!(followers_after(&TreasuryBeat { divides: false, ..beat("first") }, START), "first");
+    }
+
+    #[test]
+    fn the_heir_of_the_lease_has_the_first_share_and_keeps_the_other_helpers() {
+        let left = TreasuryRecord::after(held_by_three(), &leaving("first"), START);
+        let taken = TreasuryRecord::after(left, &beat("third"), START).expect("the lease is free");
+        assert_eq!(taken.followers(), ["third", "second"]);
+    }
+
+    #[test]
+    fn a_record_without_helpers_opens() {
+        let stored = r#"{"format":1,"instance":"first","until_ms":7,"snapshot_ms":null,"saved_settings":null,
+            "certificate_expires_ms":null,"problems":[]}"#;
+        let record: TreasuryRecord = serde_json::from_str(stored).expect("a record");
+        assert_eq!(record.share_of("first"), Some(Share::WHOLE));
     }
 
     #[test]
@@ -189,12 +289,13 @@ mod tests {
     #[test]
     fn a_lease_that_is_given_up_is_free_at_once() {
         let left = TreasuryRecord::after(held_by_first(), &leaving("first"), START);
-        assert!(TreasuryRecord::after(left, &beat("second"), START).is_some());
+        assert_eq!(TreasuryRecord::after(left, &beat("second"), START).expect("free").instance, "second");
     }
 
     #[test]
     fn a_lease_from_a_clock_that_was_far_ahead_is_free() {
-        assert!(TreasuryRecord::after(held_by_first(), &beat("second"), UnixMs(0)).is_some());
+        let taken = TreasuryRecord::after(held_by_first(), &beat("second"), UnixMs(0));
+        assert_eq!(taken.expect("free").instance, "second");
     }
 
     #[test]

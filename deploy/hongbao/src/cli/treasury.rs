@@ -25,8 +25,8 @@ use world::wrap::Wraps;
 pub(super) enum TreasuryCommand {
     /// Follow every event that was launched with --follow, and save backups, until it is stopped
     ///
-    /// Run it on a machine that finance controls. It opens no port, and keeps nothing that the backup store lacks. A
-    /// second one stands by, and takes over within seconds.
+    /// Run it on a machine that finance controls. It opens no port, and keeps nothing that the backup store lacks.
+    /// Several divide the winners, and take over from each other within seconds.
     Serve {
         #[command(flatten)]
         target: Target,

@@ -1,4 +1,5 @@
-//! Attends to one event until it has ended: follows it if it was launched so, and else only logs its opens.
+//! Attends to a share of one event until that has ended: follows it if it was launched so, and else only logs its
+//! opens.
 //!
 //! Invariant: it asks for no approval. While it may not follow, it still logs the opens.
 
@@ -16,7 +17,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::follow::supply_nodes;
 use admin::lifecycle::{Frontend, Notice, Pending, Procedure};
-use admin::money::release::{Ending, Followed, Progress, SETTLED_WITHIN, Treasury};
+use admin::money::release::{Ending, Followed, Progress, SETTLED_WITHIN, Share, Treasury};
 use admin::money::{Money, payout};
 use admin::{event, watch};
 use futures_util::future::LocalBoxFuture;
@@ -28,6 +29,8 @@ use world::backoff::Backoff;
 
 use super::{LOOK_EVERY, READ_STORE_EVERY, Shared};
 
+/// The beginning of the names under which attendants report problems.
+pub(super) const ATTENDING: &str = "build ";
 const SUPPLY_EVERY: Duration = Duration::from_secs(30);
 const AGAIN_AFTER_MIN: Duration = Duration::from_secs(2);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(120);
@@ -37,6 +40,7 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(20);
 pub(super) struct Attendant<'a> {
     shared: &'a Shared,
     build: BuildId,
+    share: Share,
     /// The version of the event at which nothing was left to do.
     done_at: Option<u64>,
     backoff: Backoff,
@@ -44,6 +48,10 @@ pub(super) struct Attendant<'a> {
 
 /// The frontend of a procedure that nobody watches.
 struct Unattended;
+
+pub(super) fn task_of(build: BuildId) -> String {
+    format!("{ATTENDING}{build}")
+}
 
 fn needs_person<T>() -> Result<T> {
     Err(OpError::new(ErrorKind::Refused, "the treasury only follows: this step needs a treasurer"))
@@ -81,8 +89,9 @@ impl Frontend for Unattended {
 }
 
 impl<'a> Attendant<'a> {
-    pub fn new(shared: &'a Shared, build: BuildId) -> Attendant<'a> {
-        Attendant { shared, build, done_at: None, backoff: Backoff::new(AGAIN_AFTER_MIN, AGAIN_AFTER_MAX) }
+    pub fn new(shared: &'a Shared, build: BuildId, share: Share) -> Attendant<'a> {
+        let backoff = Backoff::new(AGAIN_AFTER_MIN, AGAIN_AFTER_MAX);
+        Attendant { shared, build, share, done_at: None, backoff }
     }
 
     /// Returns the build once its event has ended.
@@ -106,7 +115,7 @@ impl<'a> Attendant<'a> {
     }
 
     fn note(&self, error: Option<&OpError>) {
-        self.shared.problems.note(&format!("build {}", self.build), error);
+        self.shared.problems.note(&task_of(self.build), error);
     }
 
     async fn attend(&mut self, event: &EventRecord) -> Result<()> {
@@ -120,8 +129,11 @@ impl<'a> Attendant<'a> {
             .context(ErrorKind::NotFound, missing)?;
         build.records.refresh().await?;
         let connected = &discover(&self.shared.connected).await?;
-        if restored::read(&**kv, self.build).await?.is_some_and(|restored| restored.is_behind()) {
-            return supply_nodes(connected, &build).await;
+        match restored::read(&**kv, self.build).await? {
+            Some(restored) if restored.is_behind() => return self.supply_nodes(connected, &build).await,
+            // The last journals of the lost cluster may be in a lane alone.
+            Some(_) => store.read_build(self.build).await?,
+            None => {}
         }
         let queue = Arc::new(clients::queue(&connected.cluster, &connected.net, None)?);
         let treasury = Treasury::new(Arc::clone(kv), queue, &build, clock);
@@ -136,7 +148,7 @@ impl<'a> Attendant<'a> {
             self.note(Some(&error));
             self.backoff.reset_if_stable(started.elapsed());
             let pause = self.backoff.next_pause();
-            if let Ok(recorded) = timeout(pause, treasury.record_opens(connected)).await {
+            if let Ok(recorded) = timeout(pause, treasury.record_opens(connected, self.share)).await {
                 recorded?;
                 sleep(pause).await;
             }
@@ -156,8 +168,8 @@ impl<'a> Attendant<'a> {
     async fn record(&self, connected: &Connected, treasury: &Treasury) -> Result<()> {
         tokio::select! {
             biased;
-            recorded = treasury.record_opens(connected) => recorded,
-            never = keep_supplying(connected, treasury.build()) => match never {},
+            recorded = treasury.record_opens(connected, self.share) => recorded,
+            never = self.keep_supplying(connected, treasury.build()) => match never {},
             never = self.note_recovery() => match never {},
         }
     }
@@ -173,12 +185,12 @@ impl<'a> Attendant<'a> {
         let procedure = Procedure { connected, build, money, frontend: &Unattended, reason: "" };
         let mut tell = |_: &Progress| {};
         // Nodes that were restored need their files before they can answer a follower.
-        if let Err(error) = supply_nodes(connected, in_force).await {
+        if let Err(error) = self.supply_nodes(connected, in_force).await {
             tracing::warn!("{error}");
         }
         let followed = tokio::select! {
             biased;
-            followed = procedure.follow(None, &mut tell) => followed,
+            followed = procedure.follow_share(self.share, None, &mut tell) => followed,
             never = beat_after_start(connected, self.build) => match never {},
             never = self.note_recovery() => match never {},
         };
@@ -196,6 +208,20 @@ impl<'a> Attendant<'a> {
             Err(error) => return Err(error),
         }
         watch::follower_beat(connected, self.build, true).await
+    }
+
+    /// Sends nodes the files that they lack, if this is the first treasury.
+    async fn supply_nodes(&self, connected: &Connected, build: &BuildDir) -> Result<()> {
+        if self.share.is_first() { supply_nodes(connected, build).await } else { Ok(()) }
+    }
+
+    async fn keep_supplying(&self, connected: &Connected, build: &BuildDir) -> Infallible {
+        loop {
+            if let Err(error) = self.supply_nodes(connected, build).await {
+                tracing::warn!("{error}");
+            }
+            sleep(SUPPLY_EVERY).await;
+        }
     }
 
     async fn has_expired(&self, connected: &Connected) -> Result<bool> {
@@ -241,14 +267,5 @@ async fn await_request_to_follow(build: &BuildDir) {
         sleep(READ_STORE_EVERY).await;
         // The treasury reports a store that is down.
         let _ = build.records.refresh().await;
-    }
-}
-
-async fn keep_supplying(connected: &Connected, build: &BuildDir) -> Infallible {
-    loop {
-        if let Err(error) = supply_nodes(connected, build).await {
-            tracing::warn!("{error}");
-        }
-        sleep(SUPPLY_EVERY).await;
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::error::OpError;
+use admin::error::{ErrorKind, OpError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -14,6 +14,7 @@ const REPORTED_AFTER: Duration = Duration::from_secs(10);
 
 struct Problem {
     since: Instant,
+    kind: ErrorKind,
     text: String,
 }
 
@@ -37,19 +38,32 @@ impl Problems {
             tracing::warn!("{text}");
         }
         let since = known.map_or_else(Instant::now, |known| known.since);
-        problems.insert(task.to_owned(), Problem { since, text });
+        problems.insert(task.to_owned(), Problem { since, kind: error.kind, text });
     }
 
-    pub fn clear_all(&self) {
-        self.0.lock().clear();
+    /// Forgets the failures of the tasks whose names begin like this.
+    pub fn clear(&self, tasks: &str) {
+        self.0.lock().retain(|task, _| !task.starts_with(tasks));
     }
 
     pub fn has(&self, task: &str) -> bool {
         self.0.lock().contains_key(task)
     }
 
-    pub fn lasts(&self, task: &str) -> bool {
-        self.0.lock().get(task).is_some_and(|problem| problem.since.elapsed() >= REPORTED_AFTER)
+    /// Returns true if the failure of a task lasts whose name begins like this.
+    pub fn lasts(&self, tasks: &str) -> bool {
+        let problems = self.0.lock();
+        problems
+            .iter()
+            .any(|(task, problem)| task.starts_with(tasks) && problem.since.elapsed() >= REPORTED_AFTER)
+    }
+
+    /// Returns true if a task whose name begins like this has stopped at something that does not verify.
+    pub fn has_finding(&self, tasks: &str) -> bool {
+        let problems = self.0.lock();
+        problems
+            .iter()
+            .any(|(task, problem)| task.starts_with(tasks) && problem.kind == ErrorKind::Unverified)
     }
 
     pub fn lasting(&self) -> Vec<String> {

@@ -33,7 +33,8 @@ pub(super) struct Unanswered {
 }
 
 impl Follower {
-    pub(super) async fn examine(&mut self, rows: Vec<Row>) -> Result<(), FollowError> {
+    pub(super) async fn examine(&mut self, mut rows: Vec<Row>) -> Result<(), FollowError> {
+        rows.retain(|row| self.known.is_own(Spot::of(row)));
         if rows.is_empty() {
             return Ok(());
         }

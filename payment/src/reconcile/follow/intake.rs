@@ -2,7 +2,7 @@
 //!
 //! Invariants: each chunk counts once, also if a round fails. A chunk is ignored if its node has not endorsed
 //! its key, or if another process had claimed one of its records. Otherwise one voter or one node could take
-//! packets from any user.
+//! packets from any user. A record that was issued twice is found, whichever shares its users are in.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,10 @@ use crate::reconcile::report::Finding;
 const ENTRIES_PER_ROUND: usize = 16_384;
 const CHUNKS_PER_ROUND: usize = if cfg!(test) { 3 } else { 1_024 };
 
+fn spot_of(entry: &JournalEntry) -> Spot {
+    Spot { file: entry.file, index: entry.index }
+}
+
 impl Follower {
     pub(super) async fn take_chunks(&mut self) -> Result<(), FollowError> {
         let names: Vec<ChunkName> = self.chunks.iter().rev().take(CHUNKS_PER_ROUND).copied().collect();
@@ -34,12 +38,13 @@ impl Follower {
         }
         let mut chunks = Vec::new();
         let mut entries = 0;
+        let share = self.share();
         for some in names.chunks(cores::count()) {
             for (name, chunk) in cores::map(some.to_vec(), |name| (name, self.read_chunk(name))) {
                 entries += chunk.as_ref().map_or(0, Vec::len);
                 chunks.push((name, chunk));
             }
-            if ENTRIES_PER_ROUND <= entries {
+            if ENTRIES_PER_ROUND * share.count as usize <= entries {
                 break;
             }
         }
@@ -82,9 +87,22 @@ impl Follower {
         Ok(())
     }
 
-    /// Records these issues. Changes nothing until the last call to the KV has succeeded.
+    /// Cedes the records of other shares' users. Returns the other entries, and those that issue an own record again.
+    fn keep_own(&mut self, mut entries: Vec<JournalEntry>) -> Vec<JournalEntry> {
+        entries.retain(|entry| {
+            let spot = spot_of(entry);
+            let is_own = self.known.share.has(entry.user) || self.known.is_issued(spot);
+            if !is_own && self.records.has(spot) {
+                self.known.cede(spot);
+            }
+            is_own
+        });
+        entries
+    }
+
+    /// Records these issues. After a failed call to the KV, it can be repeated.
     async fn issue(&mut self, entries: Vec<JournalEntry>) -> Result<(), FollowError> {
-        let spot_of = |entry: &JournalEntry| Spot { file: entry.file, index: entry.index };
+        let entries = self.keep_own(entries);
         let planned = self.records.packets(entries.iter().map(spot_of))?;
         // The user of a record that is done is known only from its row.
         let done = planned.iter().filter(|(spot, _)| self.known.is_done(**spot));
@@ -99,6 +117,7 @@ impl Follower {
                 Some(first) => {
                     self.found(Stop::Finding(Finding::Issued { packet, users: [first, entry.user] }))?
                 }
+                None if self.known.is_ceded(spot) => self.found(Stop::IssuedElsewhere { packet })?,
                 None => self.lookups.add(now, Lookup { spot, packet, reads: 0 }),
             }
         }

@@ -17,6 +17,7 @@ use ticket::user::NameKey;
 use world::mutant::{Mutant, armed};
 
 use super::marks::{Marks, Spot};
+use super::share::Share;
 use crate::reconcile::plan::{Difference, Planned, difference};
 use crate::row::{Reason, Row, RowState};
 
@@ -45,7 +46,12 @@ pub(super) enum Verdict {
 
 #[derive(Default)]
 pub(super) struct Known {
+    pub share: Share,
     done: Marks,
+    /// Records that were issued to users of other shares.
+    ceded: Marks,
+    /// The rows that are set aside without a journal, by their records.
+    awaited: BTreeMap<Spot, PacketId>,
     /// Users of the issued records that are not done.
     issued: BTreeMap<Spot, UserId>,
     /// Records that were issued twice.
@@ -58,6 +64,32 @@ pub(super) struct Known {
 }
 
 impl Known {
+    pub fn of(share: Share) -> Known {
+        Known { share, ..Known::default() }
+    }
+
+    /// Returns true if a journal has given this record to a user of this share.
+    pub fn is_issued(&self, spot: Spot) -> bool {
+        self.is_done(spot) || self.issued.contains_key(&spot)
+    }
+
+    pub fn is_ceded(&self, spot: Spot) -> bool {
+        self.ceded.contains(spot)
+    }
+
+    /// Returns true if this follower judges the rows that name this record.
+    pub fn is_own(&self, spot: Spot) -> bool {
+        (self.share.is_first() && !self.is_ceded(spot)) || self.is_issued(spot)
+    }
+
+    /// Leaves a record to the follower of another share.
+    pub fn cede(&mut self, spot: Spot) {
+        self.ceded.insert(spot);
+        if let Some(packet) = self.awaited.remove(&spot) {
+            self.forget(packet);
+        }
+    }
+
     pub fn is_done(&self, spot: Spot) -> bool {
         self.done.contains(spot)
     }
@@ -74,10 +106,10 @@ impl Known {
     /// Records an issue of a record that is not done. Returns the first user if it is the second issue.
     pub fn issue(&mut self, spot: Spot, user: UserId) -> Option<UserId> {
         let first = self.issued.get(&spot).copied();
-        if first.is_some() {
+        self.issued.entry(spot).or_insert(user);
+        self.awaited.remove(&spot);
+        if first.is_some() || self.is_ceded(spot) {
             self.doubled.insert(spot);
-        } else {
-            self.issued.insert(spot, user);
         }
         first
     }
@@ -134,6 +166,9 @@ impl Known {
         self.forget(row.packet);
         if row.state.accepted() {
             self.aside.insert(row.packet, (why, row.amount));
+            if matches!(why, Aside::Unjournalled | Aside::Vouched) {
+                self.awaited.insert(Spot::of(row), row.packet);
+            }
             let (count, fen) = self.aside_sums.entry(why).or_default();
             *count += 1;
             *fen += u128::from(row.amount.get());

@@ -4,7 +4,7 @@ use kvsvr::api::KvError;
 use queue::api::QueueError;
 use serde::Serialize;
 use ticket::control::EventRecord;
-use ticket::id::UserId;
+use ticket::id::{PacketId, UserId};
 use ticket::money::{Fen, PacketTally, Tally};
 
 use crate::payout::log::LogError;
@@ -45,6 +45,10 @@ pub struct Progress {
 pub enum Stop {
     Finding(Finding),
     Obstacle(Box<Obstacle>),
+    /// The packet was also issued to a user of another share, whom this follower has not remembered.
+    IssuedElsewhere {
+        packet: PacketId,
+    },
 }
 
 impl Stop {
@@ -61,6 +65,7 @@ impl Stop {
     pub fn kind(&self) -> FindingKind {
         match self {
             Stop::Finding(finding) => finding.kind(),
+            Stop::IssuedElsewhere { .. } => FindingKind::Issued,
             Stop::Obstacle(obstacle) => match **obstacle {
                 Obstacle::NotSigned(_) => FindingKind::Unreadable,
                 Obstacle::TooMany(_) | Obstacle::OverLimit { .. } => FindingKind::OverLimit,
@@ -72,6 +77,7 @@ impl Stop {
     pub fn describe(&self, name: impl Fn(UserId) -> String) -> String {
         match self {
             Stop::Finding(finding) => finding.describe(name),
+            Stop::IssuedElsewhere { packet } => format!("Packet {packet} was issued to two users."),
             Stop::Obstacle(obstacle) => format!("Packets cannot be released, because {obstacle}."),
         }
     }

@@ -46,9 +46,13 @@ impl Records {
         &self.plan.manifest
     }
 
+    pub fn has(&self, spot: Spot) -> bool {
+        is_planned(self.manifest(), spot)
+    }
+
     /// Decrypts these records. Positions that the plan does not have are left out.
     pub fn packets(&mut self, spots: impl Iterator<Item = Spot>) -> Result<BTreeMap<Spot, Packet>, Stop> {
-        let mut spots: Vec<Spot> = spots.filter(|spot| is_planned(self.manifest(), *spot)).collect();
+        let mut spots: Vec<Spot> = spots.filter(|spot| self.has(*spot)).collect();
         spots.sort_unstable();
         self.check_files(spots.iter().map(|spot| spot.file).collect())?;
         let block_of = |spot: &Spot| (spot.file, spot.index / CHUNK_RECORDS);

@@ -4,6 +4,7 @@ mod amended;
 mod delay;
 mod findings;
 mod killed;
+mod shares;
 mod slow_cluster;
 
 use kvsvr::api::Kv;

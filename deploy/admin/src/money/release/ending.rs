@@ -31,7 +31,8 @@ pub enum Ending {
         ceiling: Fen,
     },
     Finding(Stop),
-    /// The event was amended, and the new edition is not beside the follower's directory.
+    /// The event was amended. The new edition is not beside the follower's directory, or its budget exceeds a
+    /// ceiling that followers share.
     Amended,
 }
 

@@ -218,6 +218,9 @@ impl<'a> FollowLoop<'a> {
     /// Goes on with the edition that `event` runs, if its directory can be found.
     async fn adopt(&mut self, event: &EventRecord) -> Result<Option<Ending>> {
         let Some(found) = self.build.find_in_force(event) else { return Ok(Some(Ending::Amended)) };
+        if self.follower.share().is_divided() && self.limits.ceiling < found.manifest.amount_fen {
+            return Ok(Some(Ending::Amended));
+        }
         let dir = found.path.display();
         self.follower.adopt(&found.path).context(ErrorKind::Unverified, format_args!("reading {dir}"))?;
         // One of two copies is a backup, so the log then stays where it is.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use payment::payout::log::OpenLog;
-use payment::reconcile::follow::{FollowError, Follower, Pace};
+use payment::reconcile::follow::{FollowError, Follower, Pace, Share};
 use ticket::journal::stored_chunks;
 use ticket::money::Fen;
 use tokio::time::{Instant, sleep};
@@ -21,13 +21,14 @@ const ROUND_EVERY: Duration = Duration::from_millis(500);
 const OVER_FOR: Duration = Duration::from_secs(10);
 
 impl Treasury {
-    /// Logs each open that plan and journals confirm, until the event is over or amended. It waits out failures of the
-    /// cluster and the store.
-    pub fn record_opens<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<()>> {
+    /// Logs each open of a share that plan and journals confirm, until the event is over or amended. It waits out
+    /// failures of the cluster and the store.
+    pub fn record_opens<'a>(&'a self, connected: &'a Connected, share: Share) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let sources = self.money.sources().clone();
             let follower = Follower::open(sources, self.releaser(Fen::ZERO)?, &ACCEPTABLE_WHILE_FOLLOWING);
             let follower = follower.context(ErrorKind::Unverified, "reading the build")?.only_confirming();
+            let follower = follower.with_share(share);
             let collector = Collector::open(connected, self.kv(), &self.build)?;
             let opens = OpenLog::open(self.build.payout_log())?;
             tokio::select! {

@@ -277,6 +277,15 @@ fn the_problems_of_a_treasury_are_shown_while_it_runs() {
 }
 
 #[test]
+fn the_problem_of_a_treasury_without_the_lease_is_shown_too() {
+    let mut facts = at(DAY).with_treasury();
+    let problems = vec!["the disk is full".to_owned()];
+    let beat = TreasuryBeat { instance: "helper".to_owned(), problems, ..TreasuryBeat::default() };
+    facts.treasury = TreasuryRecord::after(facts.treasury, &beat, facts.now);
+    assert_eq!(facts.first_notice().line(), "The treasury reports: the disk is full");
+}
+
+#[test]
 fn a_treasury_that_offers_its_lease_because_of_a_problem_is_not_called_down() {
     let mut facts = at(DAY).with_treasury();
     let problems = vec!["the store is down".to_owned()];

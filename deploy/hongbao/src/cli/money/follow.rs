@@ -197,7 +197,7 @@ fn finding_json(followed: &Followed) -> Option<Value> {
     let Ending::Finding(stop) = &followed.ending else { return None };
     let mut found = match stop {
         Stop::Finding(finding) => json!(finding),
-        Stop::Obstacle(_) => json!({ "kind": stop.kind() }),
+        Stop::Obstacle(_) | Stop::IssuedElsewhere { .. } => json!({ "kind": stop.kind() }),
     };
     followed.user_ids.add_to(&mut found);
     found["message"] = json!(stop.describe(|user| followed.user_ids.shown(user)));

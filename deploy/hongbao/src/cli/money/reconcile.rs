@@ -159,7 +159,7 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
             deadline,
             reason: args.reason(),
             accept,
-            is_renewed: false,
+            ..FollowOptions::default()
         };
         return follow::run(&treasury, &connected, &build, &options, args.dry_run, format).await;
     }

@@ -315,7 +315,7 @@ fn a_notice_is_a_problem_whose_command_is_one_of_the_consoles_own() {
         vec![notice(Code::BackupOld, "reboot"), notice(Code::TreasuryDown, "hongbao treasury serve")];
     let mut scene = Scene::running();
     let at = scene.now().uptime;
-    scene.observed.watch.record(Ok(WatchReport { is_treasury_running: false, notices }), at, SECOND);
+    scene.observed.watch.record(Ok(WatchReport { notices, ..WatchReport::default() }), at, SECOND);
     assert_eq!(scene.kinds(), ["treasury_down", "backup_old"]);
     assert_eq!(scene.commands(), ["hongbao treasury serve --dir gala", "hongbao doctor --dir gala"]);
 }

@@ -21,8 +21,8 @@ use world::{Clock, UnixMs};
 use super::read_amounts;
 use crate::context::{AdminContext, parse_json};
 
-/// Attempts while other nodes take the same beat, or a standby's.
-const ATTEMPTS_MAX: u32 = 4;
+/// Attempts while other nodes take the same beat, or another treasury's.
+const ATTEMPTS_MAX: u32 = 8;
 const INSTANCE_BYTES_MAX: usize = 256;
 /// Time that a data group may hold up a follower's beat.
 const MARKED_WITHIN: Duration = Duration::from_millis(500);
@@ -71,7 +71,10 @@ async fn take_treasury_beat(kv: &dyn Kv, beat: &TreasuryBeat, now: UnixMs) -> Re
     }
     let decide = |seen: Option<Versioned<TreasuryRecord>>| {
         let update = match TreasuryRecord::after(seen.map(|seen| seen.record), beat, now) {
-            Some(record) => Update::write(record, !beat.is_leaving),
+            Some(record) => {
+                let has_lease = record.instance == beat.instance && !beat.is_leaving;
+                Update::write(record, has_lease)
+            }
             None => Update::Keep(false),
         };
         ready(Ok::<_, OpError>(update))
