@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use world::blocking::{has_threads, off_the_scheduler};
+use world::mutant::{Mutant, armed};
 
 /// Name of the threads, by which benchmarks tell parallel work from serial work.
 pub const THREAD_NAME: &str = "cores";
@@ -22,7 +23,10 @@ pub(crate) fn count() -> usize {
 }
 
 /// Applies `work` to each item, and waits for all.
-pub(crate) fn map<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Send + Sync) -> Vec<R> {
+pub(crate) fn map<T: Send, R: Send>(mut items: Vec<T>, work: impl Fn(T) -> R + Send + Sync) -> Vec<R> {
+    if armed(Mutant::CoresUnordered) {
+        items.reverse();
+    }
     if items.is_empty() || !has_threads() {
         return items.into_iter().map(work).collect();
     }

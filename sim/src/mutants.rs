@@ -173,6 +173,9 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
             narrow(knobs);
             knobs.payouts.limits.daily = Some(Fen::new(8_000));
         }),
+        M::CoresUnordered => Preset::week(&[Win, Follow]),
+        M::GroupsShareCursor => Preset::new(EVENT, &[], narrow),
+        M::OnePartitionErased => Preset::week(&[Win, Release, NextEvent, Finish, Delete]),
         M::RefundOverlooksBatch => Preset::week(&[AddNode, WinHalf, Straggle]),
         M::BacklogIgnored => Preset::new(EVENT, &[], crowd_in_b),
         // The failing orders are repeated while the snapshots are saved.
@@ -239,6 +242,10 @@ fn preset_of_backups(mutant: Mutant) -> Preset {
         M::OpensBeforeCatchUp => &[WinHalf, KeepTickets, Release, Snapshot, Finish, Restore, Reopen],
         M::ReleaseWithoutSnapshot => &[Stored, WinHalf, LoseLaunch],
         M::HoldsNotLogged => &[Stored, Snapshot, Win, HoldKeyless, RestoreOldest, Release],
+        M::SharesAlike => &[Stored, LaunchFollowed, Standby, Unattended],
+        M::LanesUnread | M::LanesNotTakenOver => {
+            &[Stored, LaunchFollowed, Standby, Unattended, RestoreOldest]
+        }
         other => unreachable!("mutant {other} has no preset"),
     })
 }

@@ -77,9 +77,11 @@ pub(crate) struct Week {
     power: mpsc::UnboundedReceiver<Power>,
 }
 
-fn knobs(seed: u64) -> Knobs {
+fn knobs(seed: u64, steps: &[Step]) -> Knobs {
+    // Partitions are erased side by side, but a straggler needs the queue to have one leader.
+    let has_partitions = steps.contains(&Step::Delete) && !steps.contains(&Step::Straggle);
     Knobs {
-        partitions: 1,
+        partitions: if has_partitions { 2 } else { 1 },
         raft: Raft { heartbeat_ms: 150, election_timeout_ms: 450 },
         latency_ms: 0..=1,
         syncs: SyncTimes { min_ms: 0, max_ms: 1, stall_one_in: 200, stall_ms: 50 },
@@ -95,7 +97,7 @@ fn knobs(seed: u64) -> Knobs {
 
 impl Week {
     pub fn set(seed: u64, steps: Vec<Step>) -> Week {
-        let knobs = knobs(seed);
+        let knobs = knobs(seed, &steps);
         let session_key = SigningKey::from_bytes(stream(seed, Purpose::Secrets, 0).random());
         let mut cluster = stage::cluster(&knobs, &knobs.topology.nodes(), &session_key);
         let has_store = steps.contains(&Step::Stored);

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, MaybeDone, maybe_done, poll_immediate};
 use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
+use world::mutant::{Mutant, armed};
 
 use super::accepted::Settled;
 use super::audit::read_row;
@@ -176,7 +177,11 @@ pub(super) async fn read(
         let last_key = page.last().map(|(key, _)| key.to_vec());
         // The group reads on while this page is sorted.
         if last_key.is_some() {
-            asked.push_back(PageRequest::send(kv, group, last_key.clone()).await);
+            let mut after = last_key.clone();
+            if armed(Mutant::GroupsShareCursor) && scan.position.groups[group as usize].last_key.is_none() {
+                after = scan.position.groups[0].last_key.clone().or(after);
+            }
+            asked.push_back(PageRequest::send(kv, group, after).await);
         }
         page.iter().try_for_each(|(key, value)| scan.add(group, key, value))?;
         let position = &mut scan.position.groups[group as usize];

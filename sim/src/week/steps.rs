@@ -37,7 +37,7 @@ pub enum Step {
     LaunchFollowed,
     /// Users win in a followed event, and the treasury must pay them without the operator.
     Unattended,
-    /// A second treasury starts.
+    /// A second treasury starts, and takes a share of the winners.
     Standby,
     /// The older treasury is lost with its disk. The standby or a new machine goes on.
     KillTreasury,

@@ -154,6 +154,11 @@ fn a_standby_pays_when_the_first_treasury_dies() {
 }
 
 #[test]
+fn a_restore_has_what_two_treasuries_have_released() {
+    play("stored,launch-followed,standby,unattended,restore-oldest,unattended");
+}
+
+#[test]
 fn a_release_waits_for_the_store_while_users_win_and_are_held() {
     let summary = play("stored,snapshot,break-store,release");
     assert_eq!(summary["faults"]["releases-waited"], 1, "{summary}");

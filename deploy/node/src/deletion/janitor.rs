@@ -36,6 +36,7 @@ use ticket::id::BuildId;
 use world::NodeId;
 use world::blocking::off_the_scheduler;
 use world::disk::Disk;
+use world::mutant::{Mutant, armed};
 use world::subject::NodeRole;
 
 use super::command::{self, DROPPED_MAX, Step};
@@ -126,7 +127,7 @@ impl Janitor {
             answer?;
         }
         // Each partition applies in a task of its own, one page at a time.
-        let partitions = 0..stores.queue.partitions();
+        let partitions = 0..if armed(Mutant::OnePartitionErased) { 1 } else { stores.queue.partitions() };
         try_join_all(partitions.map(|partition| forget_routes(&stores.queue, partition, build))).await?;
         // The claims may not fit one answer, so those of the known files go first.
         for prefix in [

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{EventRequest, Step};
+use admin::clients;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event;
@@ -15,16 +16,19 @@ use admin::lifecycle::finish::{FinishOptions, FinishOutcome};
 use admin::lifecycle::wait::Wait;
 use admin::money::archive;
 use admin::money::deletion::CheckedDeletion;
+use payment::open::route_of;
 use payment::payout::settings::next_midnight;
+use payment::{deletion, names};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use ticket::control::EventRecord;
 use ticket::rules::{UNSET, sponsor_key};
+use ticket::user::Login;
 use world::rng::Seed;
 
 use super::frontend::procedure;
 use super::launches::{Launch, backup, folder};
-use super::{Done, Event, Operator, Phase, not_yet, skip_to};
+use super::{Done, Event, Operator, Phase, broken, not_yet, skip_to};
 use crate::env::time;
 use crate::event::{Minted, terms, write_tree};
 use crate::history::week::{EventOutcome, SeenEvent, ShownPurse};
@@ -288,6 +292,26 @@ impl Operator {
         }
         outcome?;
         self.events[number].phase = Phase::Deleted;
+        self.command(async |connected| self.check_forgotten(number, connected).await).await?;
         Ok(Some(format!("event {number}")))
+    }
+
+    /// Fails if the queue remembers a winner of an event that counts as erased.
+    async fn check_forgotten(&self, number: usize, connected: &Connected) -> Result<()> {
+        let near = connected.near().await;
+        let kv = clients::kv(&connected.cluster, &connected.net, near);
+        let queue = clients::queue(&connected.cluster, &connected.net, near)?;
+        let build = self.dir(number).manifest.build;
+        if deletion::read(&kv, build).await?.and_then(|deletion| deletion.erased_at).is_none() {
+            return not_yet("the event is not erased");
+        }
+        let name_key = names::name_key(&kv).await?;
+        let winners: BTreeSet<Login> = self.seen(number).told.keys().map(|(login, _)| *login).collect();
+        for user in winners.into_iter().filter_map(|login| login.user(name_key.as_ref())) {
+            if !queue.trace(route_of(build.tag(), user.id)).await?.messages.is_empty() {
+                return broken(format!("the queue keeps opens of user {} in an erased event", user.login()));
+            }
+        }
+        Ok(())
     }
 }

@@ -16,7 +16,7 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::deletion;
 use futures_util::FutureExt;
-use payment::records::StoreFault;
+use payment::records::{Change, RecordFolder, StoreFault};
 use ticket::control::EventRecord;
 use treasury::restore::events::directory_of;
 use treasury::snapshots::SnapshotFile;
@@ -38,6 +38,18 @@ pub(super) enum Choice {
     Newest,
     /// The disks are lost only when the store must have every open.
     Oldest,
+}
+
+/// The lane in which a machine of the old cluster tries to append. No treasury of a week has it.
+const PROBED_LANE: u32 = 9;
+
+/// Appends to a log. Returns false if another cluster has taken it over.
+async fn is_appended(records: &RecordFolder, change: Change) -> Result<bool> {
+    match records.write(vec![change]).await {
+        Ok(()) => Ok(true),
+        Err(error) if error.fault() == Some(StoreFault::TakenOver) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 impl Operator {
@@ -104,15 +116,18 @@ impl Operator {
     async fn take_store_over(&self, old_cluster: &Cluster) -> Result<()> {
         let store = self.shared.store.as_ref().expect("the week has a store");
         let old_machine = store.open(&SimDisk::new(), old_cluster);
+        old_machine.keep_to_lane(PROBED_LANE);
         let records = old_machine.records(self.dir(self.newest()).manifest.build);
-        records.refresh().await?;
+        let file = || Change::File { name: "probe".to_owned(), bytes: Vec::new() };
+        // An interrupted restore may have taken the store over before.
+        self.command(async |_| is_appended(&records, file()).await).await?;
         self.command(async |connected| store_of(connected)?.take_over().await).await?;
-        self.command(async |_| match records.set_note("late", b"").await {
-            Ok(()) => broken("a machine of the old cluster could append to the log after the restore"),
-            Err(error) if error.fault() == Some(StoreFault::TakenOver) => Ok(()),
-            Err(error) => Err(error.into()),
-        })
-        .await
+        for late in [file(), Change::Note { name: "late".to_owned(), bytes: Vec::new() }] {
+            if self.command(async |_| is_appended(&records, late.clone()).await).await? {
+                return broken("a machine of the old cluster could append to the log after the restore");
+            }
+        }
+        Ok(())
     }
 
     /// Replaces finance's directories with the store's editions.

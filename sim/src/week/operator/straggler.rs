@@ -64,7 +64,7 @@ impl Operator {
         None
     }
 
-    /// Returns the leader of a week's only partition.
+    /// Returns the leader of this week's only partition.
     async fn queue_leader(&self) -> Result<NodeId> {
         self.command(async |connected| {
             let reports = connected.reports(&self.cluster.nodes).await;
