@@ -71,7 +71,7 @@ fn a_failover_benchmark_reports_each_kill_of_its_own_cluster() {
 fn a_failover_benchmark_freezes_a_zone_and_thaws_it() {
     let figures = failover("--kills 2 --silent");
     assert_eq!(figures["silent"], true);
-    assert!(number(&figures, "/opens/all_ms/1") > 0, "{figures}");
+    assert!(number(&figures, "/open_max_ms") > 0, "{figures}");
 }
 
 #[test]

@@ -31,6 +31,7 @@ mod link;
 mod load;
 mod overload;
 mod packet;
+mod payments;
 mod payout;
 mod probes;
 mod reconcile;

@@ -192,11 +192,10 @@ pub async fn up_with(
     Box::pin(up_with_store(dir, base_port, insecure, payouts, &Backups::NONE)).await
 }
 
-/// Creates and starts a cluster of this shape, with the embedded wallet, a backup store and a treasury.
-pub(crate) async fn up_shaped(dir: &Path, shape: Shape, base_port: u16) -> Result<DevStatus> {
-    let dev = DevDir::create_shaped(dir, shape, base_port)?;
-    Backups::default().prepare(&dev, true).await?;
-    up(dir, Some(base_port), false).await
+/// Creates the directory of a cluster of this shape, with the embedded wallet, a backup store and a treasury.
+pub(crate) async fn create_shaped(dir: &Path, shape: Shape, base_port: u16, insecure: bool) -> Result<()> {
+    let dev = DevDir::create_shaped(dir, shape, base_port, insecure)?;
+    Backups::default().prepare(&dev, true).await
 }
 
 async fn up_with_store(

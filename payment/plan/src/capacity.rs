@@ -5,13 +5,14 @@
 //!   shakes   users / time between two shakes of a user
 //!   opens    packets of the fastest slot / time in which they become due: each is opened at once
 //!   entries  one for each partition in a tick; fewer if opens are fewer, and more if entries are full
-//!   packet   open + 3 looks + settle + entry x entries / opens
+//!   packet   open + 3 looks at storage + settle + entry x entries / opens
+//!   crowd    shakes x shake + opens x 3 looks at an access node
 //!   steady   a list for each user during the shortest slot, and as many releases and orders as can be made
 //!
 //!   storage nodes      (steady + opens x packet) / busy                  of a zone; the third zone may be lost
-//!   access nodes       (shakes x shake + steady + opens x packet) / busy
+//!   access nodes       (crowd + steady + opens x packet) / busy
 //!   and at least       users / (2 x users whose connections a node holds)
-//!   quota of a node    ((nodes x busy - shakes x shake, at most storage x busy) - steady) / packet / (2 x nodes)
+//!   quota of a node    ((nodes x busy - crowd, at most storage x busy) - steady) / packet / (2 x nodes)
 //!   settled after      length of the queue / rate of settlement          Little's law
 //! ```
 //! `packet` is the time to open and settle one packet. The measurement does not divide it between opener and
@@ -33,7 +34,9 @@ use ticket::rules::Rules;
 use world::UnixMs;
 
 use self::demand::Demand;
-pub use self::serial::{Following, LaterCosts, PAYER_ORDERS_PER_S, SETTLER_OPENINGS, settlers_per_zone};
+pub use self::serial::{
+    Following, LaterCosts, PAYER_ORDERS_PER_S, SETTLER_OPENINGS, TREASURIES_MAX, settlers_per_zone,
+};
 use super::inputs::Plan;
 use super::script::{SHARE_WHOLE, Scheme};
 
@@ -91,11 +94,16 @@ impl Costs {
         self.later.map_or(0, |later| LOOKS_PER_OPEN * later.look_ns)
     }
 
+    fn access_looks_ns(&self) -> u64 {
+        self.later.map_or(0, |later| LOOKS_PER_OPEN * later.look_access_ns)
+    }
+
     /// Returns the nodes' time from a shake to its own order, for a user who wins `packets_per_visit`.
     pub fn whole_packet_ns(&self, opens_per_s: u64, partitions: u64, packets_per_visit: u64) -> Option<u64> {
         let LaterCosts { list_ns, release_ns, order_ns, .. } = self.later?;
         let until_settled_ns = self.shake_ns + self.open_ns_at(opens_per_s, partitions) + self.settle_ns;
-        Some(until_settled_ns + self.looks_ns() + release_ns + order_ns + list_ns / packets_per_visit)
+        let looks_ns = self.looks_ns() + self.access_looks_ns();
+        Some(until_settled_ns + looks_ns + release_ns + order_ns + list_ns / packets_per_visit)
     }
 
     /// Returns the nodes' time in a second for lists, releases and orders.
@@ -261,14 +269,14 @@ fn propose_paying_for(
     let needs = demand.needs(loads, crowd, costs)?;
     let nodes = needs.access();
     let storage_ns = needs.storage * busy_ns - steady_ns;
-    let packets_ns = (nodes * busy_ns - crowd_ns - steady_ns).min(storage_ns);
+    let packets_ns = (nodes * busy_ns - crowd_ns - demand.looking_ns - steady_ns).min(storage_ns);
     assert!(opens * packet_ns <= packets_ns, "{nodes} nodes have no time for {opens} opens a second");
 
     let data_groups = serial::data_groups(costs, opens, crowd, narrow(needs.storage));
     let settled_per_s = (storage_ns / settle_ns).min(serial::settled_per_s_max(costs, data_groups));
     let slots = settle(loads, settled_per_s, settles_later);
     let settled_after_s = slots.last().map_or(0, |slot| slot.settled_after_s);
-    let released_per_s = costs.later.map(|later| later.released_per_s(costs.processors));
+    let treasuries = costs.later.map(|later| later.treasuries(costs.processors, opens));
     let fullest = slots.iter().map(|slot| slot.queue_depth.max(slot.packets)).max().unwrap_or(0);
     let queue_partitions = partitions(fullest, narrow(needs.storage));
     let room = queue_partitions * PARTITION_MESSAGES_MAX;
@@ -289,7 +297,7 @@ fn propose_paying_for(
         data_groups,
         settlers_per_zone: settlers_per_zone(data_groups),
         payers: serial::payers(crowd).min(data_groups),
-        following: released_per_s.map(|rate| Following::of(loads, rate, settled_after_s)),
+        following: treasuries.map(|treasuries| Following::of(loads, treasuries, settled_after_s)),
         closing_bytes: narrow(packets * CLOSING_BYTES_PER_PACKET),
         queue_partitions,
         queue_full_after_s: (room < fullest).then(|| room / narrow(opens)),

@@ -45,7 +45,7 @@ pub use build::{BuildOptions, BuildSummary, LANGUAGE_FILE, Watch, build};
 pub use capacity::{
     Costs, Crowd, DEFAULT_PARTITIONS, FULL_ENTRY_MESSAGES, Following, GROUPS_MAX, LaterCosts,
     PARTITION_MESSAGES_MAX, PAYER_ORDERS_PER_S, Proposal, SETTLER_OPENINGS, SlotProposal, TICKS_PER_S,
-    settlers_per_zone,
+    TREASURIES_MAX, settlers_per_zone,
 };
 pub use error::{BuildError, CheckError, PlanError, VerifyError};
 pub use inputs::{CheckSummary, PageRow, Plan, check, load, load_changed, parse};

@@ -66,6 +66,8 @@ const ARRIVALS_MAX: u64 = 400_000;
 const PHASES_PER_RATE: u64 = 3;
 /// Packets that go through the later stages, for each second that an operation is measured.
 const BACKLOG_PER_SECOND: u64 = 2_500;
+/// Usual number of packets that go through all those stages in a second.
+const STAGES_PER_SECOND: u64 = 600;
 /// Other measurements: idle nodes, shakes, connections, opens and their backlog.
 const OTHER_PHASES: u64 = 5;
 
@@ -74,7 +76,7 @@ pub struct CapacityArgs {
     /// Use this directory instead of a temporary one; choose a disk like the nodes'
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// First of the cluster's ports, of which each node takes 10 [default: any that are free]
+    /// First of the cluster's ports, of which each of up to six nodes takes 10 [default: any that are free]
     #[arg(long)]
     base_port: Option<u16>,
     /// Seconds to measure each operation
@@ -121,7 +123,9 @@ async fn measure_with(args: CapacityArgs) -> Result<Figures> {
     })?;
     let phases = OTHER_PHASES + PHASES_PER_RATE * rates.len() as u64;
     let expected = PREPARATION.as_secs() + phases * seconds;
-    eprintln!("hongbao: starting three zones; measuring takes about {expected} seconds");
+    let backlog = BACKLOG_PER_SECOND * seconds;
+    let in_all = expected + PREPARATION.as_secs() + backlog / STAGES_PER_SECOND;
+    eprintln!("hongbao: starting three zones; measuring takes about {in_all} seconds");
     let slot = SLOT + Duration::from_secs(expected + phases * IDLE_WITHIN.as_secs());
     let setting = Setting { slot, insecure, named, base_port, ..Setting::BURST };
     let later_dir = dir.as_ref().map(|dir| dir.join("stages"));
@@ -136,7 +140,7 @@ async fn measure_with(args: CapacityArgs) -> Result<Figures> {
         Box::pin(bench.figures(&rates)).await
     });
     let figures = Box::pin(figures).await?;
-    let stages = Box::pin(measure_stages(BACKLOG_PER_SECOND * seconds, later_dir, base_port)).await?;
+    let stages = Box::pin(measure_stages(backlog, later_dir, setting)).await?;
     Ok(Figures { stages: Some(stages), ..figures })
 }
 
@@ -326,6 +330,7 @@ mod tests {
         assert_eq!(plan::GROUPS_MAX, u64::from(admin::config::PARTITIONS_MAX));
         assert_eq!(plan::GROUPS_MAX, u64::from(admin::config::DATA_GROUPS_MAX));
         assert_eq!(plan::GROUPS_MAX, admin::config::STORAGE_NODES_MAX as u64);
+        assert_eq!(plan::TREASURIES_MAX, admin::watch::TREASURIES_MAX as u64);
         assert_eq!(plan::DEFAULT_PARTITIONS, u64::from(admin::config::Queue::default().partitions));
     }
 

@@ -56,15 +56,16 @@ struct Figures {
     etcd: Times,
     /// Time until every KV group and queue partition had acknowledged a write; only on a temporary cluster.
     all_groups: Option<Times>,
-    /// Longest wait of an open that was sent at the kill; only on a temporary cluster.
-    opens: Option<Times>,
+    /// Longest wait of an open that was sent at a kill; only on a temporary cluster. It has no median, because the
+    /// zone often leads no partition.
+    open_max_ms: Option<u64>,
     sync_delay_ms: u64,
     silent: bool,
 }
 
 impl Figures {
     fn show(&self) -> String {
-        let Figures { kills, etcd, all_groups, opens, sync_delay_ms, silent } = self;
+        let Figures { kills, etcd, all_groups, open_max_ms, sync_delay_ms, silent } = self;
         let mut text = format!("{kills} {}kills of the leader's zone", if *silent { "silent " } else { "" });
         if *sync_delay_ms != 0 {
             text += &format!(", with {sync_delay_ms} ms added to each sync of the other zones");
@@ -73,8 +74,8 @@ impl Figures {
         if let Some(times) = all_groups {
             text += &format!("\nall groups are writable after: {times}");
         }
-        if let Some(times) = opens {
-            text += &format!("\nopens wait for: {times}");
+        if let Some(ms) = open_max_ms {
+            text += &format!("\nan open waits for at most {ms} ms");
         }
         text
     }
@@ -92,11 +93,12 @@ pub async fn run(args: FailoverArgs, format: Format) -> Result<()> {
     let outages =
         args.cluster.host(async |dir, connected| args.kill_repeatedly(dir, connected).await).await?;
     let all_groups = Times::of(outages.iter().map(|outage| outage.all_groups));
+    let open_max = outages.iter().map(|outage| outage.opens).max();
     let figures = Figures {
         kills: outages.len(),
         etcd: Times::of(outages.iter().map(|outage| outage.etcd)),
         all_groups: args.cluster.is_temporary().then_some(all_groups),
-        opens: args.cluster.is_temporary().then(|| Times::of(outages.iter().map(|outage| outage.opens))),
+        open_max_ms: open_max.filter(|_| args.cluster.is_temporary()).map(milliseconds),
         sync_delay_ms: args.sync_delay_ms,
         silent: args.silent,
     };

@@ -12,7 +12,6 @@
 
 mod crowd;
 mod meter;
-mod payments;
 mod phones;
 mod stages;
 
@@ -33,10 +32,10 @@ use world::text::grouped;
 
 use self::crowd::{PACKETS_PER_USER, Played};
 use self::meter::{Meter, RoleTimes};
-use self::payments::Payments;
 pub(super) use self::stages::Stages;
 use super::capacity::Figures;
 use super::fill;
+use super::payments::Payments;
 use super::stage::{Setting, Stage, on_stage_with_treasury};
 use super::users::{open, win};
 
@@ -87,17 +86,22 @@ pub async fn run(args: PacketArgs, format: Format) -> Result<()> {
     let PacketArgs { rate, seconds, backlog, sync_delay_ms, dir, base_port, .. } = args;
     let users = (rate * seconds).div_ceil(PACKETS_PER_USER);
     let packets = users * PACKETS_PER_USER + backlog;
-    let report = on_own_stage(packets, dir, base_port, async |stage, meter, payments| {
-        let first = FIRST_USER + 1;
-        let crowd = Box::pin(crowd::play(stage, meter, payments, first..first + users, rate)).await?;
-        let waiting = first + users..first + users + backlog;
-        let mut stages = None;
-        if backlog > 0 {
-            let sync_delay = Duration::from_millis(sync_delay_ms);
-            stages = Some(Box::pin(stages::measure(stage, meter, payments, waiting, sync_delay)).await?);
-        }
-        Ok(Report { crowd, predicted_us, stages })
-    });
+    let report = on_own_stage(
+        packets,
+        dir,
+        Setting { base_port, ..Setting::BURST },
+        async |stage, meter, payments| {
+            let first = FIRST_USER + 1;
+            let crowd = Box::pin(crowd::play(stage, meter, payments, first..first + users, rate)).await?;
+            let waiting = first + users..first + users + backlog;
+            let mut stages = None;
+            if backlog > 0 {
+                let sync_delay = Duration::from_millis(sync_delay_ms);
+                stages = Some(Box::pin(stages::measure(stage, meter, payments, waiting, sync_delay)).await?);
+            }
+            Ok(Report { crowd, predicted_us, stages })
+        },
+    );
     let report = Box::pin(report).await?;
     if 100 * report.crowd.opens_per_second < SUSTAINED_PERCENT_MIN * rate {
         eprintln!(
@@ -108,14 +112,10 @@ pub async fn run(args: PacketArgs, format: Format) -> Result<()> {
     print(format, &report, Report::show)
 }
 
-/// Measures only the stages, with a backlog of this many packets.
-pub(super) async fn measure_stages(
-    backlog: u64,
-    dir: Option<PathBuf>,
-    base_port: Option<u16>,
-) -> Result<Stages> {
+/// Measures only the stages, with a backlog of this many packets, and with the ports, TLS and names of a setting.
+pub(super) async fn measure_stages(backlog: u64, dir: Option<PathBuf>, like: Setting) -> Result<Stages> {
     let users = FIRST_USER + 1..FIRST_USER + 1 + backlog;
-    let stages = on_own_stage(backlog, dir, base_port, async |stage, meter, payments| {
+    let stages = on_own_stage(backlog, dir, like, async |stage, meter, payments| {
         Box::pin(stages::measure(stage, meter, payments, users, Duration::ZERO)).await
     });
     Box::pin(stages).await
@@ -138,14 +138,14 @@ impl PacketArgs {
 async fn on_own_stage<T>(
     packets: u64,
     dir: Option<PathBuf>,
-    base_port: Option<u16>,
+    Setting { base_port, insecure, named, .. }: Setting,
     work: impl AsyncFnOnce(&Stage, &Meter, &mut Payments) -> Result<T>,
 ) -> Result<T> {
     eprintln!("hongbao: starting six nodes, a treasury and a wallet, for {} packets", grouped(packets));
     node::raise_descriptors();
     let setting = fill::setting(0);
     let slot = setting.slot + Duration::from_secs(300 + packets / STAGES_PER_SECOND_MIN);
-    let setting = Setting { slot, base_port, ..setting };
+    let setting = Setting { slot, base_port, insecure, named, ..setting };
     let event = fill::event(FIRST_USER + packets);
     on_stage_with_treasury(event, dir, (NODES.len(), shape), setting, async |stage: Stage| {
         stage.build.clone().attach(&stage.connected).ask_treasury_to_follow().await?;

@@ -57,8 +57,12 @@ impl Payments {
 }
 
 /// Returns the times at which a user was paid. Fails unless they are one for each of his packets.
-pub(super) fn times_of(paid: &BTreeMap<String, Vec<UnixMs>>, user: u64, packets: usize) -> Result<&[UnixMs]> {
-    let times = paid.get(&user.to_string()).map_or(&[][..], Vec::as_slice);
+pub(super) fn times_of<'a>(
+    paid: &'a BTreeMap<String, Vec<UnixMs>>,
+    user: &str,
+    packets: usize,
+) -> Result<&'a [UnixMs]> {
+    let times = paid.get(user).map_or(&[][..], Vec::as_slice);
     if times.len() != packets {
         let message = format!("user {user} opened {packets} packets, and was paid for {}", times.len());
         return Err(OpError::new(ErrorKind::Unverified, message));

@@ -12,25 +12,25 @@
 //!
 //! Invariant: figures are printed only if the wallet has paid every healthy user exactly once.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use access_client::{Client, Session};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::{PayoutStep, request};
 use clap::Args;
 use providers::wallet::embedded::Faults;
 use serde::Serialize;
 use shell::output::{Format, print};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use world::text::grouped;
 use world::{Clock, UnixMs};
 
 use super::child::Child;
 use super::fill::{self, Winners};
+use super::payments::{Payments, times_of};
 use super::stage::{Setting, Stage, on_stage_of};
 use super::times::percentile;
 use super::users::{Users, open, win};
@@ -39,9 +39,6 @@ use crate::dev::wallet::DevWallet;
 /// The user who is paid before the measurement. The measured users follow.
 const FIRST_USER: u64 = 1;
 const CONNECTIONS: u64 = 192;
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Time without a new payment after which the run fails.
-const PATIENCE: Duration = Duration::from_secs(120);
 /// Time for which the wallet leaves a silent payee's send unanswered. A payer gives up before.
 const SILENCE_MS: u64 = 11_000;
 
@@ -213,7 +210,8 @@ async fn backlog(stage: &Stage, orders: u64, bad: u64) -> Result<Backlog> {
     let steer = async |step| request(&stage.connected, stage.build.manifest.build, step, "a benchmark").await;
     fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
     reconcile_run(stage, "--release")?.output().await?;
-    await_payments(stage, FIRST_USER).await?;
+    let mut payments = Payments::of(stage)?;
+    payments.await_more(FIRST_USER).await?;
     steer(PayoutStep::Pause).await?;
 
     if bad > 0 {
@@ -228,15 +226,19 @@ async fn backlog(stage: &Stage, orders: u64, bad: u64) -> Result<Backlog> {
     eprintln!("hongbao: paying");
     let resumed = stage.clock.now();
     steer(PayoutStep::Resume).await?;
-    let paid = await_payments(stage, FIRST_USER + orders).await?;
-    let last = paid.into_values().max().expect("the first user is paid");
+    let paid = payments.await_more(orders).await?;
+    let mut last = resumed;
+    for user in FIRST_USER + bad..FIRST_USER + bad + orders {
+        last = last.max(times_of(&paid, &stage.users.id(user + 1), 1)?[0]);
+    }
     let pay_ms = last.0.saturating_sub(resumed.0).max(1);
     Ok(Backlog { orders, release_ms, pay_ms, orders_per_second: orders * 1_000 / pay_ms })
 }
 
 async fn delays(stage: &Stage, opens: u64, rate: u64) -> Result<Delays> {
     fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
-    await_payments(stage, FIRST_USER).await?;
+    let mut payments = Payments::of(stage)?;
+    payments.await_more(FIRST_USER).await?;
 
     let began = Instant::now();
     let mut workers = JoinSet::new();
@@ -259,10 +261,9 @@ async fn delays(stage: &Stage, opens: u64, rate: u64) -> Result<Delays> {
     let opening = began.elapsed();
 
     eprintln!("hongbao: waiting for the last payments");
-    let paid = await_payments(stage, FIRST_USER + opens).await?;
+    let paid = payments.await_more(opens).await?;
     let delay = |(user, opened_ms): (u64, UnixMs)| {
-        let paid_ms = paid.get(&user.to_string());
-        let paid_ms = paid_ms.context(ErrorKind::Unverified, format_args!("user {user} was not paid"))?;
+        let paid_ms = times_of(&paid, &stage.users.id(user), 1)?[0];
         Ok(paid_ms.0.saturating_sub(opened_ms.0))
     };
     Ok(Delays::of(opened.into_iter().map(delay).collect::<Result<_>>()?, opening))
@@ -284,26 +285,6 @@ async fn open_in_turn(
         open(&mut client, &mut session, &ticket).await?;
     }
     Ok(opened)
-}
-
-/// Waits until the wallet has paid this many users, and returns when it paid each.
-async fn await_payments(stage: &Stage, users: u64) -> Result<BTreeMap<String, UnixMs>> {
-    let wallet = DevWallet::load(&stage.dir)?;
-    let mut paid = BTreeMap::new();
-    let mut advanced = Instant::now();
-    while (paid.len() as u64) < users {
-        sleep(LOOK_EVERY).await;
-        for payment in wallet.payments(paid.len()).await? {
-            let is_first = !paid.contains_key(&payment.payee);
-            ErrorKind::Unverified.unless(is_first, || format!("user {} was paid twice", payment.payee))?;
-            paid.insert(payment.payee, payment.paid_at_ms);
-            advanced = Instant::now();
-        }
-        ErrorKind::Unavailable.unless(advanced.elapsed() < PATIENCE, || {
-            format!("payments have stalled after {} of {users}; see the nodes' logs", paid.len())
-        })?;
-    }
-    Ok(paid)
 }
 
 #[cfg(test)]

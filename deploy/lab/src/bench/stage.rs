@@ -135,12 +135,9 @@ pub(super) async fn on_stage_with_treasury<T>(
 ) -> Result<T> {
     let base_port = choose_ports(nodes, setting.base_port)?;
     let workspace = Workspace::create(dir, None, [&budget, &script], Some(base_port))?;
-    let played = async {
-        Box::pin(dev::up_shaped(&workspace.cluster_dir(), shape(base_port)?, base_port)).await?;
-        let stage = Stage::raise(&workspace, setting).await?;
-        Box::pin(work(stage)).await
-    };
-    workspace.host(Box::pin(played)).await
+    let shape = shape(base_port)?;
+    Box::pin(dev::create_shaped(&workspace.cluster_dir(), shape, base_port, setting.insecure)).await?;
+    play_in(&workspace, setting, work).await
 }
 
 async fn play_in<T>(

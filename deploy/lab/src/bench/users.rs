@@ -39,10 +39,15 @@ impl Users {
         Ok(Users { login, name_key: Some(name_key) })
     }
 
-    /// Returns a token for the user with this number. The user's name, if any, has the 28 bytes of an openid.
+    /// Returns the id of the user with this number. A name has the 28 bytes of an openid.
+    pub fn id(&self, number: u64) -> String {
+        if self.name_key.is_some() { format!("o{number:027}") } else { number.to_string() }
+    }
+
+    /// Returns a token for the user with this number.
     pub fn token(&self, number: u64) -> String {
         let Some(key) = &self.name_key else { return self.login.token(number, SESSION_HOURS) };
-        let name: user::Login = format!("o{number:027}").parse().expect("28 bytes are a valid id");
+        let name: user::Login = self.id(number).parse().expect("28 bytes are a valid id");
         let user = name.user(Some(key)).expect("the key is given");
         self.login.token_of(user, SESSION_HOURS)
     }

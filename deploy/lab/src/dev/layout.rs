@@ -95,10 +95,10 @@ impl DevDir {
     }
 
     /// Creates a directory for these nodes, whose payers pay into the embedded wallet.
-    pub(super) fn create_shaped(dir: &Path, shape: Shape, base_port: u16) -> Result<DevDir> {
+    pub(super) fn create_shaped(dir: &Path, shape: Shape, base_port: u16, insecure: bool) -> Result<DevDir> {
         let wallet = SocketAddr::from((Ipv4Addr::LOCALHOST, base_port + WALLET_PORT_OFFSET));
         let payout = Payouts::default().prepare(dir, wallet)?;
-        let purpose = cluster_dir::Purpose::Dev { insecure: false };
+        let purpose = cluster_dir::Purpose::Dev { insecure };
         ClusterDir::create(dir, "dev", shape, 1, payout, purpose).map(DevDir)
     }
 

@@ -18,6 +18,8 @@ pub(super) struct Demand {
     pub open_ns: u128,
     pub packet_ns: u128,
     pub crowd_ns: u128,
+    /// Time that only access nodes spend on looks.
+    pub looking_ns: u128,
     pub steady_ns: u128,
     pub settles_later: bool,
     pub processors_ns: u128,
@@ -46,6 +48,7 @@ impl Demand {
             open_ns,
             packet_ns,
             crowd_ns,
+            looking_ns: opens_per_s * u128::from(costs.access_looks_ns()),
             steady_ns,
             settles_later,
             processors_ns,
@@ -55,15 +58,15 @@ impl Demand {
 
     /// Returns the nodes that have the time. Fails if no cluster has that many.
     pub fn needs(self, slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Needs, String> {
-        let Demand { opens_per_s, crowd_ns, steady_ns, busy_ns, .. } = self;
+        let Demand { opens_per_s, crowd_ns, looking_ns, steady_ns, busy_ns, .. } = self;
         let packets_ns = opens_per_s * self.packet_ns;
         let needs = Needs {
             shakes_per_s: self.shakes_per_s,
-            for_processors: (crowd_ns + steady_ns + packets_ns).div_ceil(busy_ns).max(1),
+            for_processors: (crowd_ns + looking_ns + steady_ns + packets_ns).div_ceil(busy_ns).max(1),
             for_connections: u128::from(crowd.users)
                 .div_ceil(ZONES_LEFT * u128::from(crowd.users_per_node.max(1))),
             storage: (steady_ns + packets_ns).div_ceil(busy_ns).max(1),
-            is_mostly_shakes: packets_ns <= crowd_ns,
+            is_mostly_shakes: packets_ns + looking_ns <= crowd_ns,
         };
         // A longer slot would have as many entries a second, so their time is set aside first.
         let bare_open_ns = u128::from(costs.open_ns.saturating_add(costs.looks_ns()).max(1));

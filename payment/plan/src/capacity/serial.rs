@@ -4,7 +4,7 @@
 //!   data groups   time in which a member applies settlements, releases and orders / its busy share
 //!   settlers      opens / (2 zones x 70 % of a settler's rate)
 //!   payers        orders a second that the back end takes / a payer's rate
-//!   treasury      1 / (serial time + parallel time / processors)             there is one
+//!   treasuries    opens x (serial time + parallel time / processors)
 //! ```
 //! Invariant: [`settlers_per_zone`] of the proposed data groups is enough, so `cluster init` needs no other number.
 
@@ -21,6 +21,8 @@ const SETTLER_OPENINGS_PER_S: u128 = (SETTLER_OPENINGS * SETTLER_ROUNDS_PER_S) a
 const GROUPS_PER_SETTLER: u64 = 4;
 /// Orders that one payer makes in a second.
 pub const PAYER_ORDERS_PER_S: u64 = 2_500;
+/// Maximum number of treasuries that divide the winners.
+pub const TREASURIES_MAX: u64 = 64;
 /// Half of what nodes may be busy, because the costs come from an empty store and groups cannot be added later.
 const GROUP_BUSY_PERCENT_MAX: u128 = BUSY_PERCENT_MAX / 2;
 
@@ -29,8 +31,9 @@ const GROUP_BUSY_PERCENT_MAX: u128 = BUSY_PERCENT_MAX / 2;
 pub struct LaterCosts {
     /// Processor time of all nodes for a visit's list.
     pub list_ns: u64,
-    /// The same for one look at a packet and one at the purse.
+    /// The storage nodes' time for one look at a packet and one at the purse, and the access nodes'.
     pub look_ns: u64,
+    pub look_access_ns: u64,
     pub release_ns: u64,
     pub order_ns: u64,
     /// Times for which one member of a data group applies a settlement, a release and an order.
@@ -42,17 +45,30 @@ pub struct LaterCosts {
     pub treasury_parallel_ns: u64,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Treasuries {
+    count: u64,
+    released_per_s: u128,
+}
+
 impl LaterCosts {
     /// Returns the packets that a treasury with this many processors releases in a second.
-    pub(super) fn released_per_s(&self, processors: u32) -> u128 {
+    fn released_per_s(&self, processors: u32) -> u128 {
         let parallel_ns = self.treasury_parallel_ns / u64::from(processors.max(1));
         let each_ns = u128::from(self.treasury_serial_ns) + u128::from(parallel_ns);
         (SECOND_NS / each_ns.max(1)).max(1)
     }
 
+    /// Returns the treasuries that keep up with these opens, or the most there can be, and their rate.
+    pub(super) fn treasuries(&self, processors: u32, opens_per_s: u128) -> Treasuries {
+        let each_per_s = self.released_per_s(processors);
+        let count = narrow(opens_per_s.div_ceil(each_per_s)).clamp(1, TREASURIES_MAX);
+        Treasuries { count, released_per_s: u128::from(count) * each_per_s }
+    }
+
     /// Returns the releases and the orders that these opens cause in a second.
     pub(super) fn flows(&self, processors: u32, opens_per_s: u128, crowd: Crowd) -> [u128; 2] {
-        let released = opens_per_s.min(self.released_per_s(processors));
+        let released = opens_per_s.min(self.treasuries(processors, opens_per_s).released_per_s);
         [released, released.min(crowd.orders_per_s.into())]
     }
 }
@@ -92,12 +108,13 @@ pub(super) fn data_groups(costs: &Costs, opens_per_s: u128, crowd: Crowd, storag
     needed.div_ceil(storage_nodes).clamp(1, GROUPS_MAX / storage_nodes) * storage_nodes
 }
 
-/// The pace of a treasury that follows the event.
+/// The treasuries that follow the event, and their pace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Following {
-    /// The most packets that it releases in a second.
+    pub treasuries: u64,
+    /// The most packets that they release in a second.
     pub released_per_s: u64,
-    /// Time after the last slot until it has released them all.
+    /// Time after the last slot until they have released them all.
     pub released_after_s: u64,
     #[serde(skip)]
     packets: u64,
@@ -108,7 +125,8 @@ pub struct Following {
 
 impl Following {
     /// Plays the slots. `settled_after_s` is the time after the last one until its openings are settled.
-    pub(super) fn of(slots: &[SlotLoad], released_per_s: u128, settled_after_s: u64) -> Following {
+    pub(super) fn of(slots: &[SlotLoad], treasuries: Treasuries, settled_after_s: u64) -> Following {
+        let Treasuries { count, released_per_s } = treasuries;
         let mut waiting = 0_u128;
         let mut previous_end = None;
         for slot in slots {
@@ -120,6 +138,7 @@ impl Following {
         }
         let opens_per_s = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
         Following {
+            treasuries: count,
             released_per_s: narrow(released_per_s),
             released_after_s: narrow(waiting.div_ceil(released_per_s)).max(settled_after_s),
             packets: narrow(slots.iter().map(|slot| u128::from(slot.packets)).sum()),

@@ -18,6 +18,7 @@ const COSTS: Costs = Costs {
 const LATER: LaterCosts = LaterCosts {
     list_ns: 0,
     look_ns: 0,
+    look_access_ns: 0,
     release_ns: 0,
     order_ns: 0,
     apply_settlement_ns: 7_000,
@@ -155,6 +156,13 @@ fn looks_lists_releases_and_orders_need_storage_nodes() {
 }
 
 #[test]
+fn the_access_nodes_part_of_a_look_needs_no_storage_nodes() {
+    let later = Some(LaterCosts { look_access_ns: 1_400_000, ..LATER });
+    let found = sized_by(&Costs { later, ..COSTS }, 1_000_000, &[9_000_000]).expect("it can be handed out");
+    assert_eq!([found.nodes_per_zone, found.storage_nodes_per_zone], [5, 1]);
+}
+
+#[test]
 fn more_processors_do_not_replace_data_groups_settlers_or_payers() {
     let parts = |apply_settlement_ns, orders_per_s| {
         let costs =
@@ -173,8 +181,8 @@ fn more_processors_do_not_replace_data_groups_settlers_or_payers() {
 fn data_groups_have_time_for_the_releases_and_orders_that_can_be_made() {
     let later = LaterCosts { apply_release_ns: 35_000, apply_order_ns: 140_000, ..LATER };
     let costs = Costs { open_ns: 1, settle_ns: 1, later: Some(later), ..COSTS };
-    // 50,000 settlements keep one group busy enough, 20,000 releases two, and 2,500 orders one.
-    assert_eq!(sized_by(&costs, 1, &[45_000_000]).map(|found| found.data_groups), Ok(4));
+    // 50,000 settlements keep one group busy enough, their releases five, and 2,500 orders one.
+    assert_eq!(sized_by(&costs, 1, &[45_000_000]).map(|found| found.data_groups), Ok(7));
 }
 
 #[test]
@@ -186,18 +194,20 @@ fn settlement_waits_if_the_most_data_groups_cannot_keep_up() {
 }
 
 #[test]
-fn the_last_winner_waits_for_the_treasury_and_then_for_the_back_end() {
-    let following = |packets: &[u64]| {
-        let found = sized_by(&Costs { later: Some(LATER), ..COSTS }, 1, packets);
+fn the_last_winner_waits_for_the_treasuries_and_then_for_the_back_end() {
+    let following = |later: LaterCosts, packets: &[u64]| {
+        let found = sized_by(&Costs { later: Some(later), ..COSTS }, 1, packets);
         found.expect("it can be handed out").following.expect("the costs are known")
     };
-    let small = following(&[900_000]);
-    assert_eq!([small.released_after_s, small.paid_after_s(2_500, 900_000)], [1, 2]);
+    let small = following(LATER, &[900_000]);
+    assert_eq!([small.treasuries, small.released_after_s, small.paid_after_s(2_500, 900_000)], [1, 1, 2]);
     assert_eq!(small.paid_after_s(100, 900_000), 1 + 8_100);
-    // Two slots and their pause release 42 million.
-    let large = following(&[50_000_000, 50_000_000]);
-    assert_eq!([large.released_per_s, large.released_after_s], [20_000, 2_900]);
-    assert_eq!(large.paid_after_s(2_500, 1_000_000), 2_900 + 400);
+    let large = following(LATER, &[50_000_000, 50_000_000]);
+    assert_eq!([large.treasuries, large.released_per_s, large.released_after_s], [3, 60_000, 1]);
+    // With 250 packets a second each, two slots and their pause release 33.6 million.
+    let slow = following(LaterCosts { treasury_serial_ns: 3_990_000, ..LATER }, &[50_000_000, 50_000_000]);
+    assert_eq!([slow.treasuries, slow.released_per_s, slow.released_after_s], [64, 16_000, 4_150]);
+    assert_eq!(slow.paid_after_s(2_500, 1_000_000), 4_150 + 400);
 }
 
 #[test]

@@ -114,8 +114,9 @@ fn show_aftermath(proposal: &Proposal) -> String {
     let Proposal { settlers_per_zone, payers, .. } = proposal;
     let treasury = match proposal.following {
         Some(following) => format!(
-            "a treasury on such a machine releases at most {} packets a second, and the last one {} after the \
+            "treasuries on such machines: {}, for at most {} packets a second; the last is released {} after the \
              last slot",
+            following.treasuries,
             grouped(following.released_per_s),
             rounded_up(following.released_after_s)
         ),

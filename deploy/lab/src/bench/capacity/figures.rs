@@ -68,7 +68,8 @@ fn later_costs(stages: &Stages) -> Result<LaterCosts> {
     let serial_us = (release.times.treasury_us - release.treasury_parallel_us).max(0.0);
     Ok(LaterCosts {
         list_ns: ns("stages.list", list.times.nodes_us())?,
-        look_ns: ns("stages.look", look.times.nodes_us())?,
+        look_ns: ns("stages.look", look.times.storage_us)?,
+        look_access_ns: ns("stages.look", look.times.access_us)?,
         release_ns: ns("stages.release", release.times.nodes_us())?,
         order_ns: ns("stages.pay", pay.times.nodes_us())?,
         apply_settlement_ns: ns("stages.settle", settle.apply_us)?,

@@ -23,9 +23,9 @@ use world::text::grouped;
 use world::{Clock, UnixMs};
 
 use super::meter::{Meter, RoleTimes};
-use super::payments::{Payments, times_of};
 use super::phones::Phones;
 use crate::bench::fill::PACKETS_PER_USER_MAX;
+use crate::bench::payments::{Payments, times_of};
 use crate::bench::stage::Stage;
 use crate::bench::times::percentile;
 use crate::bench::users::{open, win};
@@ -106,7 +106,7 @@ pub(super) async fn play(
 
     let mut delays_ms = Vec::new();
     for page in &pages {
-        let times = times_of(&paid, page.user, page.opened.len())?.iter().zip(&page.opened);
+        let times = times_of(&paid, &stage.users.id(page.user), page.opened.len())?.iter().zip(&page.opened);
         delays_ms.extend(times.map(|(paid, opened)| paid.0.saturating_sub(opened.0)));
     }
     delays_ms.sort_unstable();

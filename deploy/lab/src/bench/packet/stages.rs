@@ -21,9 +21,9 @@ use tokio::time::{Instant, sleep};
 use world::text::grouped;
 
 use super::meter::{Meter, Reading, Work};
-use super::payments::{Payments, times_of};
 use super::phones::Phones;
 use crate::bench::fill::JOURNALLED_WITHIN;
+use crate::bench::payments::{Payments, times_of};
 use crate::bench::slow_syncs::SlowSyncs;
 use crate::bench::stage::Stage;
 use crate::bench::users::{open, win};
@@ -164,7 +164,7 @@ pub(super) async fn measure(
     let paid = payments.await_more(packets).await?;
     let pay = meter.since(stage, &before, packets).await?;
     for number in numbers {
-        times_of(&paid, number, 1)?;
+        times_of(&paid, &stage.users.id(number), 1)?;
     }
 
     let look = backlog.call(Call::Look, &mut users).await?;
