@@ -56,7 +56,7 @@ impl BuildLog {
     /// Reads the build's log and all its lanes.
     pub async fn read_all(&self) -> Outcome<()> {
         self.main.refresh().await?;
-        for number in self.listed().into_iter().filter(|_| !armed(Mutant::LanesUnread)) {
+        for number in self.listed() {
             self.read_lane(number).await?;
         }
         Ok(())
@@ -81,7 +81,7 @@ impl BuildLog {
     /// Makes this cluster the owner. The build's log comes first, so that no lane joins it later.
     pub async fn take_over(&self) -> Outcome<()> {
         self.main.take_over().await?;
-        if armed(Mutant::LanesUnread) || armed(Mutant::LanesNotTakenOver) {
+        if armed(Mutant::LanesNotTakenOver) {
             return Ok(());
         }
         self.read_all().await?;

@@ -94,7 +94,8 @@ impl Log {
 
     /// Opens the copy of another log, whose files go to this one's folder.
     pub fn open_beside(&self, name: &str) -> Log {
-        Log { folder: self.folder.clone(), ..Log::open(&self.site, name, self.catalogue.clone()) }
+        let apart = Log::open(&self.site, name, self.catalogue.clone());
+        if armed(Mutant::LanesUnread) { apart } else { Log { folder: self.folder.clone(), ..apart } }
     }
 
     pub fn folder(&self) -> &Path {
