@@ -258,7 +258,8 @@ async fn check_watch(checks: &mut Checks, connected: &Connected, now: UnixMs) {
     let mut expiring = Vec::new();
     match watch::ask(connected).await {
         Ok(Some(report)) => {
-            check_notices(checks, &report);
+            let listed = connected.cluster.install.as_ref().map_or(0, |install| install.treasury.len());
+            check_notices(checks, &report, listed);
             expiring = token_warnings(&report);
         }
         Ok(None) => {}

@@ -114,12 +114,22 @@ fn each_notice_is_one_warning_unless_another_check_has_its_fact() {
         let notice = Notice { code, build: None, en: String::new(), zh: String::new(), command: None };
         let report = WatchReport { notices: vec![notice], ..WatchReport::default() };
         let mut checks = Checks::default();
-        check_notices(&mut checks, &report);
+        check_notices(&mut checks, &report, 0);
         checks.add("treasurers", "", token_warnings(&report));
         let warnings = checks.lines.iter().filter(|line| line.verdict == Verdict::Warn).count();
         let has_own_check = matches!(code, Code::TreasurersLockedOut | Code::NodeCertificateExpiring);
         assert_eq!(warnings, usize::from(!has_own_check), "{code:?}");
         checks.verdict().expect("no notice fails a check");
+    }
+}
+
+#[test]
+fn a_listed_treasury_that_does_not_work_is_a_warning() {
+    let report = WatchReport { is_treasury_running: true, following_treasuries: 2, notices: Vec::new() };
+    for (listed, is_warned) in [(0, false), (2, false), (3, true)] {
+        let mut checks = Checks::default();
+        check_notices(&mut checks, &report, listed);
+        assert_eq!(checks.lines.iter().any(|line| line.verdict == Verdict::Warn), is_warned, "{listed}");
     }
 }
 

@@ -114,8 +114,8 @@ fn show_aftermath(proposal: &Proposal) -> String {
     let Proposal { settlers_per_zone, payers, .. } = proposal;
     let treasury = match proposal.following {
         Some(following) => format!(
-            "treasuries on such machines: {}, for at most {} packets a second; the last is released {} after the \
-             last slot",
+            "treasuries: {}, on further machines like these, for at most {} packets a second; the last is released \
+             {} after the last slot",
             following.treasuries,
             grouped(following.released_per_s),
             rounded_up(following.released_after_s)
@@ -127,7 +127,7 @@ fn show_aftermath(proposal: &Proposal) -> String {
         }
     };
     format!(
-        "\nsettlers a zone: {settlers_per_zone}, which `cluster init` chooses by the data groups; payers: {payers}\n\
+        "\nsettlers a zone: {settlers_per_zone}, which `cluster init` chooses among the nodes; payers: {payers}\n\
          {treasury}\n\
          `event finish` needs {} MB of disk",
         grouped(proposal.closing_bytes.div_ceil(1_000_000))
