@@ -243,9 +243,9 @@ fn preset_of_backups(mutant: Mutant) -> Preset {
         M::ReleaseWithoutSnapshot => &[Stored, WinHalf, LoseLaunch],
         M::HoldsNotLogged => &[Stored, Snapshot, Win, HoldKeyless, RestoreOldest, Release],
         M::SharesAlike => &[Stored, LaunchFollowed, Standby, Unattended],
-        M::LanesUnread | M::LanesNotTakenOver => {
-            &[Stored, LaunchFollowed, Standby, Unattended, RestoreOldest]
-        }
+        // Payments would lead the catch-up to the lost packets.
+        M::LanesUnread => &[Stored, LaunchFollowed, Standby, Hold, Unattended, RestoreOldest],
+        M::LanesNotTakenOver => &[Stored, WinHalf, Snapshot, Restore],
         other => unreachable!("mutant {other} has no preset"),
     })
 }

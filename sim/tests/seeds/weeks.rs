@@ -155,7 +155,7 @@ fn a_standby_pays_when_the_first_treasury_dies() {
 
 #[test]
 fn a_restore_has_what_two_treasuries_have_released() {
-    play("stored,launch-followed,standby,unattended,restore-oldest,unattended");
+    play("stored,launch-followed,standby,hold,unattended,restore-oldest,unattended");
 }
 
 #[test]
