@@ -130,8 +130,15 @@ impl<'a> Procedure<'a> {
         ));
         let followed = tokio::select! {
             biased;
-            followed = treasury.follow(self.connected, options, tell) => followed?,
+            followed = treasury.follow(self.connected, options, tell) => followed,
             () = self.watch(options, &limits) => return Ok(FollowRun::Outgrown),
+        };
+        let followed = match followed {
+            // The plan was switched while the follower asked for its grant.
+            Err(error) if matches!(error.reason(), Some(Reason::NotInForce { .. })) => {
+                return Ok(FollowRun::Outgrown);
+            }
+            followed => followed?,
         };
         if followed.ending == Ending::Amended && self.in_force().await?.digest != build.digest {
             return Ok(FollowRun::Outgrown);

@@ -365,6 +365,10 @@ impl Treasury {
             Err(error) if error.is_unreadable_for_older_node() => ask(accept.into_lines(), None).await,
             answer => answer,
         };
+        // Nodes judge by the plan in force, which may have got a smaller budget since this directory was chosen.
+        if mandate.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid) {
+            self.build.check_edition(connected).await?;
+        }
         let mandate = mandate.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
         self.terms.pin(asked).await?;
         self.terms.in_force(Some(mandate.signed))?;
