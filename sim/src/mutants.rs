@@ -51,11 +51,16 @@ fn crowd_in_b(knobs: &mut Knobs) {
     knobs.crowd_at = ZoneId::from_index(1);
 }
 
-/// Returns the faults of a mutant that shows only if they end just before a slot does.
+/// Returns the faults of a mutant that random ones show too seldom.
 pub(crate) fn schedule(mutant: Mutant) -> Option<Schedule> {
-    let late_crowd = include_str!("../tests/faults/late-crowd.json");
-    let parse = || serde_json::from_str(late_crowd).expect("a test plays this schedule");
-    matches!(mutant, Mutant::BacklogIgnored).then(parse)
+    let written = match mutant {
+        // They must end just before a slot does.
+        Mutant::BacklogIgnored => include_str!("../tests/faults/late-crowd.json"),
+        // A leader must hear that it was deposed before the producer finds its successor.
+        Mutant::UnknownIsSuccess => include_str!("../tests/faults/deposed-leaders.json"),
+        _ => return None,
+    };
+    Some(serde_json::from_str(written).expect("a test plays this schedule"))
 }
 
 fn pay_at_once(knobs: &mut Knobs) {
@@ -97,7 +102,7 @@ fn preset(mutant: Mutant) -> Preset {
         M::ProposeUndecoded | M::UnknownStopsApplying | M::RawMoney | M::SenderIgnored => {
             Preset::new(ANY, &[], |knobs| knobs.hostile = true)
         }
-        M::UnknownIsSuccess => Preset::new(QUEUE, &[(C::Partition, 6), (C::Crash, 6)], as_drawn),
+        M::UnknownIsSuccess => Preset::new(QUEUE, &[], as_drawn),
         // `lease-not-fenced` disables the leader's check and the state machine's, because the first hides
         // the second.
         M::DedupSkipped | M::LeaseNotFenced | M::DeadLetterDropped => Preset::new(QUEUE, &[], as_drawn),

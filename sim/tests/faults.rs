@@ -95,6 +95,8 @@ const FAULTS: &[(&str, Effects)] = &[
     ("run --scenario event --calm --preset files-ignored", &[("resources-downloaded", 5)]),
     // A message delayed while clocks are ten minutes ahead still falls due after they are corrected.
     ("run --scenario queue --schedule clocks-ahead.json", &[("delayed-with-clock-ahead", 1)]),
+    // No message is lost while each zone in turn hears the others, but is not heard.
+    ("run --scenario queue --schedule deposed-leaders.json", &[("one-way", 3)]),
     // Packets keep flowing when a zone is far from the leader.
     ("run --scenario event --with crowd-in-a --i14 --schedule far-zone.json", &[("latency", 1)]),
     // The only zone with users is failed over, and then the quorum is lost: no packet leaves, and none had to.
