@@ -122,7 +122,8 @@ impl Upgrade {
         let line = |name: &str| list(&checks).iter().find(|line| line["check"] == name).expect("a check");
         assert!(text(&line("versions")["detail"]).contains(&format!("it runs {old}")), "{checks}");
         if self.from == Release::V0_2 {
-            let older = "it writes journal 1, manifest 3, payout sums 1, purse 1, queue 2, sessions 2, terms 1, token 3 where";
+            let older = "it writes checkpoint 1, journal 1, manifest 3, payout sums 1, purse 1, queue 2, sessions 2, \
+                         terms 1, token 3 where";
             assert!(text(&line("formats")["detail"]).contains(older), "{checks}");
         }
     }
