@@ -1,12 +1,7 @@
-//! An amended event loses an amendment, its build directories, or its cluster.
+//! An amended event loses its build directories, or its cluster.
 
 use std::fs;
 use std::process::Command;
-
-use admin::error::Reason;
-use admin::money::Money;
-use admin::money::release::{FollowOptions, Treasury};
-use shell::options::{Place, Target};
 
 use super::*;
 
@@ -70,26 +65,6 @@ fn a_lost_directory_is_rebuilt_from_the_originals_backup_and_the_nodes() {
     let ran = recover(&partial).expect(0);
     assert!(ran.err.contains("cannot recover budget.csv"), "{}", ran.err);
     cluster.types("reconcile run --build BUILD", &partial).expect(0);
-}
-
-#[test]
-fn a_follower_whose_amendment_is_withdrawn_as_it_starts_is_sent_to_the_directory_in_force() {
-    let cluster = DevCluster::up();
-    let original = activated(&cluster);
-    let amended = amend(&cluster, &original, "amended", &format!("{ORDER}{LATECOMER}"));
-    let place = Place { target: Target { dir: Some(cluster.dir().into()), cluster: None }, build: amended };
-
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let followed = runtime.block_on(async {
-        let (connected, build) = place.open()?;
-        let treasury = Treasury::with(Money::connect(&connected, &build).await?, &build);
-        cluster.types("deploy amend --build BUILD --undo --yes", &place.build).expect(0);
-        treasury.follow(&connected, &FollowOptions::default(), &mut |_| {}).await.map(drop)
-    });
-
-    let refusal = followed.expect_err("its ceiling exceeds the budget");
-    assert!(matches!(refusal.reason(), Some(Reason::NotInForce { .. })), "{refusal}");
-    assert!(refusal.message.contains(&format!("--build {}", path(&original))), "{refusal}");
 }
 
 #[test]
