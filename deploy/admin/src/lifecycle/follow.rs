@@ -13,7 +13,7 @@ use world::poll::Poll;
 
 use super::{Notice, Pending, Procedure};
 use crate::connection::Connected;
-use crate::error::{Context, ErrorKind, Reason, Result};
+use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::{self, copies};
 use crate::money::release::{
@@ -31,6 +31,12 @@ enum FollowRun {
     Ended(Option<Box<Followed>>),
     /// The limits have to be renewed.
     Outgrown,
+    /// The plan was switched while the follower began.
+    Overtaken,
+}
+
+fn is_overtaken(error: &OpError) -> bool {
+    matches!(error.reason(), Some(Reason::NotInForce { .. }))
 }
 
 /// Sends a build's keys and files to the nodes that answer and lack some.
@@ -79,6 +85,7 @@ impl<'a> Procedure<'a> {
                 match Box::pin(self.follow_run(&mut build, &mut options, tell)).await {
                     Ok(FollowRun::Ended(followed)) => return Ok(followed.map(|followed| *followed)),
                     Ok(FollowRun::Outgrown) => {}
+                    Ok(FollowRun::Overtaken) => sleep(LOOK_EVERY).await,
                     // Another follower may ask for its grant at the same moment.
                     Err(error) if error.reason() == Some(&Reason::Contended) => sleep(LOOK_EVERY).await,
                     Err(error) if error.is_transient() => {
@@ -116,7 +123,10 @@ impl<'a> Procedure<'a> {
         *build = in_force;
 
         let treasury = self.treasury_of(build);
-        let limits = treasury.plan_follow(self.connected, options).await?;
+        let limits = match treasury.plan_follow(self.connected, options).await {
+            Err(error) if is_overtaken(&error) => return Ok(FollowRun::Overtaken),
+            limits => limits?,
+        };
         if let Some(warning) = treasury.deadline_warning(&limits.terms).await? {
             self.warn(&warning);
         }
@@ -134,10 +144,7 @@ impl<'a> Procedure<'a> {
             () = self.watch(options, &limits) => return Ok(FollowRun::Outgrown),
         };
         let followed = match followed {
-            // The plan was switched while the follower asked for its grant.
-            Err(error) if matches!(error.reason(), Some(Reason::NotInForce { .. })) => {
-                return Ok(FollowRun::Outgrown);
-            }
+            Err(error) if is_overtaken(&error) => return Ok(FollowRun::Overtaken),
             followed => followed?,
         };
         if followed.ending == Ending::Amended && self.in_force().await?.digest != build.digest {
