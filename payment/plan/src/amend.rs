@@ -17,7 +17,7 @@ mod lineup;
 mod rest;
 mod spread;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use ticket::amendment::{AmendmentId, Changes, Packets, Progress};
@@ -30,13 +30,14 @@ use world::rng::Seed;
 use self::base::Base;
 use self::census::Census;
 use self::lineup::Lineup;
-use super::apportion::apportion_shares;
-use super::build::{Run, Watch, begin_dir, find_scheme, thread_pool};
+use super::apportion::{Apportionment, apportion_shares};
+use super::build::{Minted, Run, Watch, begin_dir, find_scheme, thread_pool};
 use super::error::{BuildError, PlanError};
 use super::inputs::{self, Plan};
 use super::placement::Placement;
 use super::script::Scheme;
 use super::seeds::Seeds;
+use super::sketch;
 
 #[derive(Clone, Debug)]
 pub struct AmendOptions {
@@ -74,29 +75,31 @@ pub struct AmendSummary {
     pub notes: Vec<String>,
 }
 
+/// An amendment as it would be, of which nothing is minted or signed.
+#[derive(Clone, Debug)]
+pub struct AmendSketch {
+    pub before: Manifest,
+    pub after: Manifest,
+    /// See [`AmendSummary::notes`].
+    pub notes: Vec<String>,
+}
+
+/// Works out what [`amend`] would change, and writes nothing. It needs the build's keys to count the tiers' packets.
+pub fn sketch_amendment(options: &AmendOptions) -> Result<AmendSketch, BuildError> {
+    let job = Job::load(options, &sketch::SEED)?;
+    let mut notes = job.base.doubts(&job.plan);
+    let list = |apportionment: &Apportionment, id| Ok(sketch::unminted(&job.plan, apportionment, Some(id)));
+    let after = job.next_manifest(&mut notes, list)?;
+    Ok(AmendSketch { before: job.base.manifest, after, notes })
+}
+
 pub fn amend(options: &AmendOptions, watch: Watch<'_>) -> Result<AmendSummary, BuildError> {
     let started = watch.clock.uptime();
-    let base = Base::load(&options.build, options.progress.manifest)?;
-    let plan = inputs::load_changed(
-        &RealDisk,
-        &options.build,
-        options.budget.as_deref(),
-        options.script.as_deref(),
-    )?;
-    let too_many =
-        || BuildError::Amend("the event has too many batches; add the money to one that exists".to_owned());
-    let plan = plan.numbered_as(&base.manifest).ok_or_else(too_many)?;
-    let scheme = find_scheme(&plan, options.scheme.as_ref().unwrap_or(&base.manifest.scheme))?;
-    base.check_fixed_terms(&plan)?;
-    let nodes_per_zone = options.nodes_per_zone.unwrap_or_else(|| base.nodes_per_zone());
-    let placement = Placement { nodes_per_zone, ..Placement::default() };
-    let placement = placement.validate().map_err(BuildError::Placement)?;
-    let seeds = Seeds::new(&seed_of(options)?, &plan, &scheme.id, placement);
-
+    let job = Job::load(options, &seed_of(options)?)?;
     let dir = begin_dir(&options.out)?;
-    let job = Job { base: &base, plan: &plan, scheme, progress: &options.progress, placement, seeds: &seeds };
-    let mut notes = base.doubts(&plan);
+    let mut notes = job.base.doubts(&job.plan);
     let manifest = thread_pool(options.jobs)?.install(|| job.mint(dir.path(), watch, &mut notes))?;
+    let Job { base, plan, .. } = job;
     directory::finish(&base, &plan, &manifest, dir.path())?;
     if (watch.stop)() {
         return Err(BuildError::Stopped);
@@ -132,23 +135,55 @@ fn seed_of(options: &AmendOptions) -> Result<Seed, BuildError> {
 
 /// The inputs of one amendment.
 struct Job<'a> {
-    base: &'a Base,
-    plan: &'a Plan,
-    scheme: &'a Scheme,
+    base: Base,
+    plan: Plan,
+    scheme: Scheme,
     progress: &'a Progress,
     placement: Placement,
-    seeds: &'a Seeds,
+    seeds: Seeds,
 }
 
-impl Job<'_> {
+impl<'a> Job<'a> {
+    fn load(options: &'a AmendOptions, seed: &Seed) -> Result<Job<'a>, BuildError> {
+        let base = Base::load(&options.build, options.progress.manifest)?;
+        let plan = inputs::load_changed(
+            &RealDisk,
+            &options.build,
+            options.budget.as_deref(),
+            options.script.as_deref(),
+        )?;
+        let too_many = || {
+            BuildError::Amend("the event has too many batches; add the money to one that exists".to_owned())
+        };
+        let plan = plan.numbered_as(&base.manifest).ok_or_else(too_many)?;
+        let scheme = find_scheme(&plan, options.scheme.as_ref().unwrap_or(&base.manifest.scheme))?.clone();
+        base.check_fixed_terms(&plan)?;
+        let nodes_per_zone = options.nodes_per_zone.unwrap_or_else(|| base.nodes_per_zone());
+        let placement = Placement { nodes_per_zone, ..Placement::default() };
+        let placement = placement.validate().map_err(BuildError::Placement)?;
+        let seeds = Seeds::new(seed, &plan, &scheme.id, placement);
+        Ok(Job { base, plan, scheme, progress: &options.progress, placement, seeds })
+    }
+
     /// Mints what has changed into `dir`, and returns the new manifest.
-    fn mint(
+    fn mint(&self, dir: &Path, watch: Watch<'_>, notes: &mut Vec<String>) -> Result<Manifest, BuildError> {
+        let Job { base, plan, seeds, .. } = self;
+        let mint = |apportionment: &Apportionment, id| {
+            Run { plan, seeds, apportionment, dir, watch }.mint((base.manifest.build, &base.secret, Some(id)))
+        };
+        let manifest = self.next_manifest(notes, mint)?;
+        succession::check(&base.manifest, base.digest, &manifest).expect("the planner follows its own rules");
+        Ok(manifest)
+    }
+
+    /// Returns the new manifest, with the files that `mint` lists.
+    fn next_manifest(
         &self,
-        dir: &std::path::Path,
-        watch: Watch<'_>,
         notes: &mut Vec<String>,
+        mint: impl FnOnce(&Apportionment, AmendmentId) -> Result<Minted, BuildError>,
     ) -> Result<Manifest, BuildError> {
-        let Job { base, plan, scheme, progress, placement, seeds } = *self;
+        let Job { base, plan, scheme, progress, seeds, .. } = self;
+        let placement = self.placement;
         let lineup = Lineup::new(base, (plan, scheme), progress, notes)?;
         let mut census = Census::take(base, &progress.unclaimed)?;
         let spread = spread::spread((base, plan), &lineup, &mut census, seeds, notes)?;
@@ -157,8 +192,7 @@ impl Job<'_> {
         apportionment.renumber(base.manifest.next_numbers().0, first_packet, base.manifest.key_count)?;
 
         let id = seeds.amendment_id();
-        let keys = (base.manifest.build, &base.secret, Some(id));
-        let minted = Run { plan, seeds, apportionment: &apportionment, dir, watch }.mint(keys)?;
+        let minted = mint(&apportionment, id)?;
         let parts = assemble::Parts {
             id,
             made_ms: progress.now_ms,
@@ -174,7 +208,6 @@ impl Job<'_> {
             let why = "these inputs change nothing in the slots that have not begun";
             return Err(BuildError::Amend(format!("{why}: check --budget, --script and --scheme")));
         }
-        succession::check(&base.manifest, base.digest, &manifest).expect("the planner follows its own rules");
         Ok(manifest)
     }
 }

@@ -17,8 +17,8 @@ use ticket::file::{TicketFileHeader, write_file};
 use ticket::id::{BuildId, EventTag, KeyId, SlotNo};
 use ticket::keys::BuildSecret;
 use ticket::manifest::{
-    BatchEntry, ConsolationEntry, FileBatch, FileEntry, InstantEntry, KeyEntry, Manifest, ManifestFile,
-    SlotEntry, publish_signed,
+    BatchEntry, ConsolationEntry, FileEntry, InstantEntry, KeyEntry, Manifest, ManifestFile, SlotEntry,
+    publish_signed,
 };
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
@@ -37,6 +37,7 @@ use super::placement::Placement;
 use super::prizes;
 use super::script::Scheme;
 use super::seeds::Seeds;
+use super::sketch::unminted_file;
 
 /// The file of a build that names the language of its workbook.
 pub const LANGUAGE_FILE: &str = "language";
@@ -172,7 +173,7 @@ pub(crate) struct Minted {
 
 impl Minted {
     /// Adds these files to the manifest of a new build.
-    fn complete(self, mut planned: Manifest) -> Manifest {
+    pub fn complete(self, mut planned: Manifest) -> Manifest {
         let Minted { files, keys, instant } = self;
         let sealed: u64 = keys.iter().map(|key| key.amount_fen.get()).sum();
         let total = planned.amount_fen.get();
@@ -244,19 +245,8 @@ impl Run<'_> {
             return Err(BuildError::Stopped);
         }
         minter.mint(file, scratch).map_err(|source| BuildError::write(self.dir, source))?;
-        let FilePlan { no, slot, count, .. } = *file;
-        let home = file.holders[0];
-        let holders = file.holders.clone();
-        let mut entry = FileEntry {
-            amendment: minter.amendment,
-            no,
-            slot,
-            home,
-            holders,
-            count,
-            size_bytes: 0,
-            digest: Digest::of(b""),
-        };
+        let ManifestFile { mut entry, batches } = unminted_file(self.plan, file, minter.amendment);
+        let FileEntry { no, slot, home, count, .. } = entry;
         let event = EventTag::of(&self.plan.script.event.id);
         let header = TicketFileHeader { event, build: minter.build, slot, home, no, count };
         let path = entry.path_in(self.dir);
@@ -265,12 +255,7 @@ impl Run<'_> {
         entry.size_bytes = written.size_bytes;
         entry.digest = written.digest;
         (self.watch.progress)(u64::from(count));
-        let batches = file.cells.iter().map(|cell| FileBatch {
-            batch: minter.batches[cell.batch as usize].id,
-            count: cell.count,
-            amount_fen: Fen::new(cell.total_fen),
-        });
-        Ok((ManifestFile { entry, batches: batches.collect() }, scratch.keys.clone()))
+        Ok((ManifestFile { entry, batches }, scratch.keys.clone()))
     }
 
     fn publish_keys(&self, dir: &Path) -> io::Result<()> {
@@ -286,7 +271,7 @@ impl Run<'_> {
 }
 
 /// Sums per key; every key of the build has an entry.
-fn sum_keys<'a>(key_count: u16, uses: impl Iterator<Item = &'a KeyEntry>) -> Vec<KeyEntry> {
+pub(crate) fn sum_keys<'a>(key_count: u16, uses: impl Iterator<Item = &'a KeyEntry>) -> Vec<KeyEntry> {
     let entry = |key| KeyEntry { key: KeyId(key), count: 0, amount_fen: Fen::ZERO };
     let mut sums: Vec<KeyEntry> = (1..=key_count).map(entry).collect();
     for part in uses {

@@ -111,6 +111,10 @@ impl std::error::Error for PlanError {}
 pub struct PlanErrors(pub(crate) Vec<PlanError>);
 
 impl PlanErrors {
+    pub fn findings(&self) -> &[PlanError] {
+        &self.0
+    }
+
     /// Returns a line for each finding.
     pub fn text(&self, language: Language) -> String {
         self.0.iter().map(|finding| finding.text(language)).collect::<Vec<_>>().join("\n")

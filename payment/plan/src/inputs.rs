@@ -189,6 +189,19 @@ fn overridden(workbook: &str, script: &str) -> PlanError {
 }
 
 impl Plan {
+    /// Returns a finding for each row that is still one of the template's samples.
+    pub fn sample_rows(&self, file: &str) -> Vec<PlanError> {
+        let mut findings = Findings::new(file);
+        for batch in self.budget.batches.iter().filter(|batch| template::is_sample(batch)) {
+            let fault = Fault::new("this is a sample row of the template", "replace it or delete it");
+            findings.refuse(
+                Place::line(batch.line),
+                fault.zh("这是模板里的示例行", "请改成真实的赞助商和账户，或删除这一行"),
+            );
+        }
+        findings.errors()
+    }
+
     /// Gives the batches that have codes their numbers in this edition. `None` if no number is left for a new one.
     pub(crate) fn numbered_as(self, manifest: &Manifest) -> Option<Plan> {
         Some(Plan { budget: self.budget.numbered(&manifest.batches)?, ..self })

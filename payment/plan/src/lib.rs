@@ -35,11 +35,12 @@ mod sampling;
 mod script;
 mod seeds;
 mod show;
+mod sketch;
 mod tally;
 mod template;
 mod verify;
 
-pub use amend::{AmendOptions, AmendSummary, amend};
+pub use amend::{AmendOptions, AmendSketch, AmendSummary, amend, sketch_amendment};
 pub use budget::{Batch, Budget, Split, Tier};
 pub use build::{BuildOptions, BuildSummary, LANGUAGE_FILE, Watch, build};
 pub use capacity::{
@@ -54,6 +55,7 @@ pub use overview::{AmountRange, ByKind, Overview, SchemeSum, SlotSum, SponsorSum
 pub use placement::Placement;
 pub use script::{Exposure, Scheme, Slot};
 pub use show::{Shown, show};
+pub use sketch::sketch;
 pub use template::Template;
 pub use verify::{VerifyOptions, VerifySummary, verify};
 

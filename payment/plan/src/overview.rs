@@ -98,40 +98,45 @@ pub fn overview(disk: &dyn Disk, dir: &Path) -> Result<Overview, VerifyError> {
     let script = read_input(disk, &dir.join("script.toml"), manifest.script_digest)?;
     let plan = inputs::parse_from(Origin::Build, ("budget.csv", budget), ("script.toml", script)).ok();
     let plan = plan.and_then(|plan| plan.numbered_as(&manifest));
-    let mut sponsors: BTreeMap<u32, SponsorSum> = BTreeMap::new();
-    for batch in &manifest.batches {
-        let sponsor = sponsors.entry(batch.sponsor_id).or_default();
-        sponsor.id = batch.sponsor_id;
-        sponsor.name.clone_from(&batch.sponsor);
-        sponsor.funded_fen = sponsor.funded_fen.checked_add(batch.amount_fen).expect("a manifest adds up");
-    }
-    let mut by_slot: BTreeMap<SlotNo, ByKind> = BTreeMap::new();
-    for ((slot, batch), packets) in manifest.planned_by_slot() {
-        let batch = manifest.batch(batch).expect("a loaded manifest lists the batches of its files");
-        by_slot.entry(slot).or_default().add(batch.kind, packets);
-        sponsors.entry(batch.sponsor_id).or_default().planned.add(batch.kind, packets);
-    }
-    let mut sponsors: Vec<SponsorSum> = sponsors.into_values().collect();
-    sponsors.sort_by_cached_key(|sponsor| std::cmp::Reverse(sponsor.planned.total().amount_fen));
-    let planned = ByKind::sum(by_slot.values());
-    let slot_sum = |entry: &SlotEntry| SlotSum {
-        entry: entry.clone(),
-        planned: by_slot.remove(&entry.slot).unwrap_or_default(),
-    };
-    let pages = manifest.consolations.iter().map(|page| (&*page.page, page.weight, page.exposures_max));
-    Ok(Overview {
-        name: plan.as_ref().map_or(&manifest.event, |plan| &plan.script.event.name).clone(),
-        planned,
-        slots: manifest.slots.iter().map(slot_sum).collect(),
-        sponsors,
-        amounts: amounts::spread(&manifest, plan.as_ref().map_or(&[][..], |plan| &plan.budget.batches)),
-        pages: page_rows(pages),
-        plan,
-        manifest,
-    })
+    Ok(Overview::of(manifest, plan))
 }
 
 impl Overview {
+    pub(crate) fn of(manifest: Manifest, plan: Option<Plan>) -> Overview {
+        let mut sponsors: BTreeMap<u32, SponsorSum> = BTreeMap::new();
+        for batch in &manifest.batches {
+            let sponsor = sponsors.entry(batch.sponsor_id).or_default();
+            sponsor.id = batch.sponsor_id;
+            sponsor.name.clone_from(&batch.sponsor);
+            sponsor.funded_fen =
+                sponsor.funded_fen.checked_add(batch.amount_fen).expect("a manifest adds up");
+        }
+        let mut by_slot: BTreeMap<SlotNo, ByKind> = BTreeMap::new();
+        for ((slot, batch), packets) in manifest.planned_by_slot() {
+            let batch = manifest.batch(batch).expect("a loaded manifest lists the batches of its files");
+            by_slot.entry(slot).or_default().add(batch.kind, packets);
+            sponsors.entry(batch.sponsor_id).or_default().planned.add(batch.kind, packets);
+        }
+        let mut sponsors: Vec<SponsorSum> = sponsors.into_values().collect();
+        sponsors.sort_by_cached_key(|sponsor| std::cmp::Reverse(sponsor.planned.total().amount_fen));
+        let planned = ByKind::sum(by_slot.values());
+        let slot_sum = |entry: &SlotEntry| SlotSum {
+            entry: entry.clone(),
+            planned: by_slot.remove(&entry.slot).unwrap_or_default(),
+        };
+        let pages = manifest.consolations.iter().map(|page| (&*page.page, page.weight, page.exposures_max));
+        Overview {
+            name: plan.as_ref().map_or(&manifest.event, |plan| &plan.script.event.name).clone(),
+            planned,
+            slots: manifest.slots.iter().map(slot_sum).collect(),
+            sponsors,
+            amounts: amounts::spread(&manifest, plan.as_ref().map_or(&[][..], |plan| &plan.budget.batches)),
+            pages: page_rows(pages),
+            plan,
+            manifest,
+        }
+    }
+
     /// Returns the build's campaign, with a name and prizes also if the script sets no terms.
     pub fn campaign(&self) -> Campaign {
         let rows = self.plan.as_ref().map_or(&[][..], |plan| &plan.budget.batches);
