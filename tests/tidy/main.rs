@@ -74,7 +74,16 @@ const CRATES: &[Crate] = &[
         folder: "deploy/monitor",
         allowed: "world ticket kvsvr queue access admin node shell",
     },
-    Crate { name: "office", folder: "deploy/office", allowed: "world ticket admin node monitor" },
+    Crate {
+        name: "office",
+        folder: "deploy/office",
+        allowed: "world ticket kvsvr payment admin node monitor",
+    },
+    Crate {
+        name: "desk",
+        folder: "deploy/desk",
+        allowed: "world ticket kvsvr access payment plan sheet finance admin node shell monitor office",
+    },
     Crate {
         name: "treasury",
         folder: "deploy/treasury",
@@ -95,7 +104,7 @@ const CRATES: &[Crate] = &[
         name: "hongbao",
         folder: "deploy/hongbao",
         allowed: "world commit ticket replica kvsvr queue access payment sheet plan providers finance \
-                  admin node migrate judge shell monitor office treasury installer lab",
+                  admin node migrate judge shell monitor office desk treasury installer lab",
     },
     Crate {
         name: "sim",

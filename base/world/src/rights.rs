@@ -169,6 +169,16 @@ const ROWS: &[Row] = &[
     // What has stopped silently, and the signs of life by which the nodes know.
     row(Admin, Unrecorded(Marketing), "GET", &["/v1/watch"]),
     row(Admin, Unrecorded(Treasurer), "POST", &["/v1/watch/*"]),
+    // A token or a passkey is the proof of a sign-in, which the guard journals. The others act on the caller's own.
+    row(Admin, Anybody, "POST", &["/v1/sign-ins"]),
+    row(Admin, Unrecorded(Marketing), "POST", &["/v1/sign-ins/extend"]),
+    row(Admin, Command(Marketing), "POST", &["/v1/sign-ins/end"]),
+    // The office says what it is about to show or hand out. The entry in the journal is the only effect.
+    row(Admin, Command(Marketing), "POST", &["/v1/disclosures"]),
+    row(Admin, Unrecorded(Marketing), "GET", &["/v1/builds/*/audience"]),
+    row(Admin, Unrecorded(Support), "GET", &["/v1/orders/*"]),
+    // For one user at a time. The guard refuses viewers and operators.
+    row(Admin, Command(Support), "POST", &["/v1/builds/*/review"]),
     // The recovery key's signature is the proof. The guard journals the appointment.
     row(Admin, Anybody, "POST", &["/v1/people/recovery"]),
     // Catching up after a restore. Once payouts have begun, each of these also needs the caller's grant.

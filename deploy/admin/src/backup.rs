@@ -18,6 +18,7 @@ mod entry;
 mod keys;
 mod lanes;
 mod log;
+mod papers;
 mod store;
 mod tree;
 mod vault;
@@ -26,6 +27,7 @@ pub use self::blob::Blob;
 pub use self::catalogue::{StoredBuild, StoredDirectory, StoredSnapshot, expired_snapshots};
 pub use self::entry::{FORMAT, is_contained};
 pub use self::keys::{BucketKeys, RecoveryKey, StoreKey};
+pub use self::papers::{Papers, treasury_link};
 pub use self::store::{Store, connect};
 pub use self::tree::{Base64, files_below};
 

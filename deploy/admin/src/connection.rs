@@ -68,6 +68,12 @@ pub struct Connected {
     store: Arc<OnceLock<Result<Arc<Store>, LogError>>>,
 }
 
+impl Clone for Connected {
+    fn clone(&self) -> Connected {
+        self.with_nodes(self.cluster.nodes.clone())
+    }
+}
+
 impl Connected {
     pub fn to(cluster: Cluster, net: Arc<dyn Net>, disk: &dyn Disk) -> Result<Connected> {
         Ok(Connected { token: cluster.admin_token(disk)?, ..Connected::without_token(cluster, net) })
@@ -99,6 +105,12 @@ impl Connected {
             learned,
             store: Arc::clone(&self.store),
         }
+    }
+
+    /// Returns a client of the same nodes that shows another token.
+    #[must_use]
+    pub fn with_token(&self, token: Option<String>) -> Connected {
+        Connected { token, ..self.clone() }
     }
 
     /// Uses this store, in place of the one that `cluster.toml` names.

@@ -88,6 +88,16 @@ impl OpError {
         (status, self.with_kind(kind).to_body())
     }
 
+    /// Reads the error that a command has printed with `-o json`.
+    pub fn from_body(ErrorBody { error: detail }: ErrorBody) -> OpError {
+        let known = STATUSES
+            .into_iter()
+            .map(|(kind, _)| kind)
+            .chain([ErrorKind::Unhealthy, ErrorKind::InvariantBroken]);
+        let kind = known.into_iter().find(|kind| kind.code() == detail.code);
+        detail.into_error(kind.unwrap_or(ErrorKind::Other))
+    }
+
     /// Reads the error that an answer carries. One without a code of ours is judged by its status.
     pub fn from_answer(path: &str, answer: &Answer) -> OpError {
         let Ok(ErrorBody { error: detail }) = serde_json::from_slice(&answer.body) else {

@@ -254,8 +254,15 @@ pub fn main() -> ExitCode {
     let fail = |failure: &OpError| shell::failure::report(failure, cli.output);
     shell::hint::Invocation::of(Cli::command, &matches).install();
     shell::language::choose(cli.lang);
+    // Before there is a key in memory, or a second thread, which the sandbox would not hold.
+    if let Command::Treasury(treasury::TreasuryCommand::Inspect { dir, job }) = &cli.command {
+        let inspected = desk::inspect::run(dir, job, plan::previews);
+        return inspected.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS);
+    }
     // Services have identities of their own.
-    if !matches!(cli.command, Command::Serve(_) | Command::Treasury(_)) {
+    if shell::clerk::is_treasurys() {
+        treasury::prepare_clerk(&target_of(&matches));
+    } else if !matches!(cli.command, Command::Serve(_) | Command::Treasury(_)) {
         shell::identity::adopt_persons(&target_of(&matches));
     }
     let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {
@@ -374,7 +381,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Reconcile(command) => Box::pin(money::reconcile(command, format)).await,
         Command::Money(command) => Box::pin(money_snapshot::run(command, format)).await,
         Command::Backup(command) => Box::pin(backup::run(command, format)).await,
-        Command::Treasury(command) => Box::pin(treasury::run(command)).await,
+        Command::Treasury(command) => Box::pin(treasury::run(command, format)).await,
         Command::Payout(command) => Box::pin(payout::run(command, format)).await,
         Command::Refund(command) => Box::pin(money::refund(command, format)).await,
         Command::Export(command) => Box::pin(export::run(command, format)).await,

@@ -25,7 +25,7 @@ pub mod process;
 mod treasury;
 pub mod wallet;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +86,12 @@ pub struct DevStatus {
     /// Link that gives one person a token for the office; only for `--demo-event`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub invitation: Option<String>,
+    /// Address of the treasury's office; absent if it serves none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub treasury_office: Option<String>,
+    /// Links that give treasurers a passkey there, by name; only for `--two-treasurers`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub treasurers: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Args)]
@@ -107,6 +113,9 @@ pub enum DevCommand {
         /// Run a half-hour event, and print a browser address for each zone
         #[arg(long)]
         demo_event: bool,
+        /// Require two treasurers, and print a link for each, to run an event from the browser
+        #[arg(long, conflicts_with_all = ["demo_event", "no_backup"])]
+        two_treasurers: bool,
         /// Create the cluster without TLS. Anyone who can reach its ports has full access
         #[arg(long)]
         insecure: bool,
@@ -130,8 +139,27 @@ pub enum DevCommand {
 
 pub async fn run(command: DevCommand, format: Format) -> Result<()> {
     match command {
-        DevCommand::Up { dir: Dir { dir }, base_port, demo_event, insecure, payouts, backups } => {
+        DevCommand::Up {
+            dir: Dir { dir },
+            base_port,
+            demo_event,
+            two_treasurers,
+            insecure,
+            payouts,
+            backups,
+        } => {
+            if two_treasurers {
+                let _lock = process::lock(&dir)?;
+                let is_new = DevDir::load(&dir).is_err();
+                let dev = DevDir::create_with(&dir, base_port, insecure, &payouts)?;
+                Box::pin(backups.prepare(&dev, is_new)).await?;
+                office::require_two(&dev)?;
+            }
             let mut status = Box::pin(up_with_store(&dir, base_port, insecure, &payouts, &backups)).await?;
+            if two_treasurers {
+                status.treasurers =
+                    Box::pin(office::invite_treasurers(DevDir::load(&dir)?.cluster()?)).await?;
+            }
             if demo_event {
                 let pages = Box::pin(party::invite(&DevDir::load(&dir)?, &dir)).await?;
                 status.nodes.iter_mut().zip(pages).for_each(|(node, page)| node.page = Some(page));
@@ -165,7 +193,12 @@ fn show(status: &DevStatus) -> String {
     let pages = status.nodes.iter().filter_map(|node| Some((node.zone, node.page.as_ref()?)));
     let pages = pages.map(|(zone, page)| format!("\nshake in zone {zone}: {page}"));
     let wallet = status.wallet.as_ref().map(|wallet| format!("\n{wallet}")).unwrap_or_default();
-    let office = match (&status.invitation, status.office.first()) {
+    let office = match (&status.invitation, status.treasury_office.as_ref().or(status.office.first())) {
+        (_, Some(url)) if !status.treasurers.is_empty() => {
+            let links =
+                status.treasurers.iter().map(|(name, link)| format!("\ntreasurer {name} opens: {link}"));
+            format!("\noffice: {url}{}", links.collect::<String>())
+        }
         (Some(link), _) => format!("\noffice: {link}"),
         (None, Some(url)) => {
             format!("\noffice: {url} (to sign in: `hongbao person invite ada --role treasurer`)")
@@ -275,13 +308,22 @@ pub async fn status(dir: &Path) -> Result<DevStatus> {
     };
     let treasury = treasury::status(&dev, &cluster);
     let office = cluster.office_urls();
+    let treasury_office = cluster.treasury_office().map(|office| office.url);
     let mut nodes = Vec::new();
     for node in cluster.nodes {
         let pid = dev.running(node.id);
         let serving = pid.is_some() && serves(&net, &node.admin).await;
         nodes.push(NodeStatus { zone: node.id.zone(), node, pid, serving, page: None });
     }
-    Ok(DevStatus { nodes, wallet, treasury, office, invitation: None })
+    Ok(DevStatus {
+        nodes,
+        wallet,
+        treasury,
+        office,
+        invitation: None,
+        treasury_office,
+        treasurers: BTreeMap::new(),
+    })
 }
 
 pub async fn serves(net: &Arc<dyn Net>, admin: &str) -> bool {

@@ -114,6 +114,11 @@ impl AdminContext {
         Connected::without_token(Cluster::clone(&self.nodes.cluster()), Arc::clone(&self.net))
     }
 
+    /// Returns a client that may read what a viewer may: by this node's certificate, or else by the cluster's `token`.
+    pub fn reader(&self, token: Option<&str>) -> Connected {
+        self.connected().viewing(token.filter(|_| self.tls.is_none()))
+    }
+
     /// Reads the roster of a build. `Unavailable` if this node has no valid one, so that the caller tries the
     /// next node.
     pub fn roster(&self, edition: impl Into<Edition>) -> Result<Roster> {

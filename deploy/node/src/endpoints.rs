@@ -15,6 +15,7 @@ use admin::security::keys::{self, Verb};
 use admin::security::people::PersonRequest;
 use admin::security::pki;
 use admin::security::recovery::RecoveryVerifier;
+use admin::security::sign_in::Disclosure;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -33,10 +34,12 @@ use world::subject::PersonRole::{Treasurer, Viewer};
 use world::subject::Subject;
 use world::{Clock, GroupId};
 
-use crate::authority::guard::{Call, Guard, unknown, words};
+use crate::authority::guard::{Call, Guard, Proofs, unknown, words};
+use crate::authority::passkeys::Passkeys;
 use crate::authority::{deeds, invitations, journal, people};
 use crate::cluster::{members, nodes, restored, saver, zones};
 use crate::context::{AdminContext, parse_json, receive};
+use crate::event::audience::Audiences;
 use crate::event::dead_letters::{check_redrive, redrive, write_off};
 use crate::event::{activate, amend, balances, history, holds, record, support};
 use crate::files::arrival::Arrival;
@@ -72,10 +75,18 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
         move |edition: Edition| reader.manifest(edition).map(|(manifest, digest, _)| (manifest, digest));
     let builds = deeds::Builds { worth: Box::new(worth), manifest: Box::new(manifests) };
     let treasurers = admin.cluster.treasurers;
-    let recovery = RecoveryVerifier::of(&admin.cluster);
-    let guard = Guard::new((admin.node, kv, clock), token, treasurers, builds, mandates(&admin), recovery);
+    let proofs =
+        Proofs { recovery: RecoveryVerifier::of(&admin.cluster), passkeys: Passkeys::of(&admin.cluster) };
+    let audiences = Arc::new(Audiences::new(token.clone()));
+    let guard = Guard::new((admin.node, kv, clock), token, treasurers, builds, mandates(&admin), proofs);
     Router::new().fallback(move |request: Request| async move {
-        guard.pass(request, |call| answer(admin, call)).await.map_err(Refusal)
+        let work = |call: Call| async move {
+            match words(&call.path)[..] {
+                ["builds", build, "audience"] => json(Box::pin(audiences.read(&admin, parse(build)?)).await?),
+                _ => answer(admin, call).await,
+            }
+        };
+        guard.pass(request, work).await.map_err(Refusal)
     })
 }
 
@@ -182,6 +193,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["payer", "check"] => json(Box::pin(payouts::check(admin)).await?),
         ["watch"] => json(Box::pin(watch::report(admin)).await?),
         ["packets", id] => json(support::packet(admin, parse(id)?).await?),
+        ["orders", id] => json(reports::payee(kv, id).await?),
         ["event"] => json(record::report(admin).await?),
         ["events"] => json(history::list(admin).await?),
         ["events", build] => json(history::show(admin, parse(build)?).await?),
@@ -273,6 +285,9 @@ async fn change(
         ("POST", ["reinstatement"]) => json(Box::pin(amend::reinstate(admin, &parse_json(body)?)).await?),
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),
         ("POST", ["event"]) => json(record::change(admin, &parse_json(body)?).await?),
+        ("POST", ["builds", build, "review"]) => json(holds::review(admin, parse(build)?, body, by).await?),
+        // The guard has written it down.
+        ("POST", ["disclosures"]) => parse_json::<Disclosure>(body).and_then(|_| json(true)),
         (_, ["builds", ..]) => Box::pin(change_build(admin, (method, words), body)).await,
         (_, ["people" | "approvals" | "agendas" | "invitations", ..]) => {
             Box::pin(change_authority(admin, words, body, by)).await

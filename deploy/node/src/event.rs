@@ -2,6 +2,7 @@
 
 pub mod activate;
 pub mod amend;
+pub(crate) mod audience;
 pub(crate) mod balances;
 pub mod dead_letters;
 mod format;

@@ -6,8 +6,6 @@
 //!
 //! Not here: the pages and their routes, which share the console's code (crate `monitor`).
 
-mod audience;
-
 use std::sync::Arc;
 
 use admin::config::Cluster;
@@ -16,15 +14,11 @@ use admin::error::{Context, ErrorKind, Result};
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
-use futures_util::future::BoxFuture;
-use ticket::id::BuildId;
-use ticket::user::{Login, User};
+use kvsvr::api::Kv;
 use tonic::codegen::Service;
 use world::net::{Incoming, Net, TcpNet};
 use world::{Clock, NodeId, UnixMs};
 
-pub use self::audience::Audience;
-use self::audience::Audiences;
 use crate::context::AdminContext;
 use crate::endpoints;
 
@@ -37,13 +31,12 @@ pub struct NodeAccess {
     endpoints: Router,
     /// The cluster's token, which never leaves the node.
     token: Option<String>,
-    audiences: Arc<Audiences>,
 }
 
 impl NodeAccess {
     pub(crate) fn new(admin: Arc<AdminContext>, token: Option<String>) -> NodeAccess {
         let endpoints = endpoints::router(Arc::clone(&admin), token.clone());
-        NodeAccess { admin, endpoints, token, audiences: Arc::default() }
+        NodeAccess { admin, endpoints, token }
     }
 
     /// Calls the admin API in this process, without a certificate. The admin port trusts such callers with the
@@ -56,24 +49,15 @@ impl NodeAccess {
 
     /// Returns a client that may read what a viewer may: by this node's certificate, if it has one.
     pub fn reader(&self) -> Connected {
-        self.admin.connected().viewing(self.token.as_deref().filter(|_| self.admin.tls.is_none()))
+        self.admin.reader(self.token.as_deref())
     }
 
     pub fn now(&self) -> UnixMs {
         self.admin.clock.now()
     }
 
-    pub async fn user(&self, login: Login) -> Result<User> {
-        let user = payment::names::find(&*self.admin.kv, login).await?;
-        user.context(
-            ErrorKind::Unavailable,
-            "the cluster takes only numbers as user ids until every node is upgraded",
-        )
-    }
-
-    /// Returns the figures of an event for marketing. `NotFound` if the cluster has no record of it.
-    pub fn audience(&self, build: BuildId) -> BoxFuture<'_, Result<Audience>> {
-        Box::pin(self.audiences.read(&self.admin, self.reader(), build))
+    pub fn kv(&self) -> &dyn Kv {
+        &*self.admin.kv
     }
 }
 

@@ -1,15 +1,19 @@
 //! The office: the page on which treasurers approve, support looks users up, and marketing watches the event.
 //!
 //! ```text
-//!   browser --token--> route (route.rs) --> who is it? --> the node's admin API, with that token
-//!                                                      \-> a view that the node reads, if the role allows
+//!   browser --sign-in--> route (route.rs) --> who is it? --> the admin API, with that sign-in
+//!                                                        \-> a view that the office reads, if the role allows
 //! ```
-//! The token travels in a header that the page sets, and never in a cookie. So another site has nothing to act
-//! with.
+//! The sign-in's secret travels in a header that the page sets, and never in a cookie. So another site has nothing to
+//! act with.
 //!
-//! Invariants: the office keeps no token and no session, so a revocation counts at the next call. The cluster's own
+//! Invariants: the office keeps no token and no sign-in, so a revocation counts at the next call. The cluster's own
 //! token opens nothing here. Only the calls that `route.rs` lists reach the admin API.
+//!
+//! Not here: the pages that only the treasury serves (crate `desk`).
 
+mod backend;
+mod pages;
 mod picture;
 mod route;
 mod user;
@@ -18,57 +22,46 @@ use std::sync::Arc;
 
 use admin::api::{EventRequest, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::http::{Answer, json_body};
+use admin::http::json_body;
+use admin::security::journal;
 use admin::security::people::Identity;
+use admin::security::sign_in::{Disclosure, SignInRequest, new_secret};
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::Request;
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
-use monitor::web::{File, SHARED, file, respond};
+use monitor::web::respond;
 use node::office::NodeAccess;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use ticket::digest::Digest;
-use world::net::Source;
 use world::subject::PersonRole;
 
+pub use self::backend::{AdminCall, Backend};
 use self::picture::Watch;
 use self::route::Route;
+pub use self::route::check_origin;
 
-const REQUEST_BYTES_MAX: usize = 8 << 10;
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const REQUEST_BYTES_MAX: usize = 16 << 10;
 const TOKEN_DIGITS: usize = 64;
-const JSON: &str = "application/json";
-
-const PAGE: [File; 1] = [("", include_str!("../page/index.html"))];
-const PARTS: [File; 11] = [
-    ("office.css", include_str!("../page/office.css")),
-    ("office.js", include_str!("../page/office.js")),
-    ("api.js", include_str!("../page/api.js")),
-    ("parts.js", include_str!("../page/parts.js")),
-    ("entrance.js", include_str!("../page/entrance.js")),
-    ("figures.js", include_str!("../page/figures.js")),
-    ("plan.js", include_str!("../page/plan.js")),
-    ("requests.js", include_str!("../page/requests.js")),
-    ("users.js", include_str!("../page/users.js")),
-    ("event.js", include_str!("../page/event.js")),
-    ("words.js", include_str!("../page/words.js")),
-];
+/// The mark behind which a page may add something to its secret that no node gets.
+pub const STAMP_MARK: char = '~';
+pub const JSON: &str = "application/json";
 
 /// Returns the routes of a node's office.
 pub fn site(node_access: NodeAccess) -> Router {
-    let office = Arc::new(Office { node_access, watch: Arc::default() });
+    let office = Arc::new(Office::new(Arc::new(node_access)));
     Router::new().fallback(move |request: Request| async move {
         Box::pin(office.answer(request)).await.unwrap_or_else(refusal)
     })
 }
 
-struct Office {
-    node_access: NodeAccess,
+pub struct Office {
+    backend: Arc<dyn Backend>,
     watch: Arc<Watch>,
 }
 
@@ -81,13 +74,18 @@ struct Acceptance {
 
 #[derive(Deserialize)]
 struct LookUp {
+    /// The id of a user, a packet or an order.
     user: String,
 }
 
 impl Office {
-    async fn answer(&self, request: Request) -> Result<Response<String>> {
+    pub fn new(backend: Arc<dyn Backend>) -> Office {
+        Office { backend, watch: Arc::default() }
+    }
+
+    pub async fn answer(&self, request: Request) -> Result<Response<String>> {
         let (head, body) = request.into_parts();
-        if let Some(file) = page_file(head.uri.path()).filter(|_| head.method.is_safe()) {
+        if let Some(file) = pages::find(head.uri.path()).filter(|_| head.method.is_safe()) {
             return Ok(file);
         }
         let route = Route::of(&head)?;
@@ -97,8 +95,10 @@ impl Office {
         }
         let body =
             to_bytes(body, REQUEST_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving the request")?;
-        let answer = self.serve(route, &head, body).await?;
-        Ok(respond(StatusCode::OK, JSON, answer.to_string()))
+        match self.serve(route, &head, body).await {
+            Err(error) if route == Route::SignIn && error.kind == ErrorKind::Denied => Ok(unknown_token()),
+            answer => Ok(respond(StatusCode::OK, JSON, answer?.to_string())),
+        }
     }
 
     async fn serve(&self, route: Route, head: &Parts, body: Bytes) -> Result<Value> {
@@ -106,20 +106,34 @@ impl Office {
         let answer = match route {
             Route::Admin | Route::Invitation => pass_on(body).await?,
             Route::Accept => pass_on(with_digest(parse(&body)?)?).await?,
+            Route::SignIn => {
+                let secret = new_secret()?;
+                let request = SignInRequest { secret: Digest::of(secret.as_bytes()), confirmed: None };
+                self.call(head, Method::POST, "/v1/sign-ins", json_body(&request)?).await?;
+                json!({ "secret": secret })
+            }
             Route::Pause => {
                 check_pause(&parse(&body)?)?;
                 pass_on(body).await?
             }
-            Route::Audience(build) => json!(self.node_access.audience(build).await?),
-            Route::User => Box::pin(user::look_up(&self.node_access, &parse::<LookUp>(&body)?.user)).await?,
-            Route::Picture => json!(self.watch.picture(&self.node_access)),
+            Route::Audience(build) => self.get(head, &format!("/v1/builds/{build}/audience")).await?,
+            Route::User => {
+                let LookUp { user: id } = parse(&body)?;
+                self.disclose(head, &Disclosure::LookUp(id.clone())).await?;
+                Box::pin(user::look_up(&*self.backend, &id)).await?
+            }
+            Route::Journal => {
+                let (_, entries) = journal::read(&self.backend.reader()).await?;
+                json!(journal::acts(journal::check(&entries)?))
+            }
+            Route::Picture => json!(self.watch.picture(&*self.backend)),
         };
         Ok(answer)
     }
 
-    /// Asks the guard whose token a request has. Returns `None` unless it is a person's own.
-    async fn identify(&self, head: &Parts) -> Result<Option<Identity>> {
-        let identity: Identity = match self.call(head, Method::GET, "/v1/me", Bytes::new()).await {
+    /// Asks the guard whose sign-in or token a request has. Returns `None` unless it is a person's own.
+    pub async fn identify(&self, head: &Parts) -> Result<Option<Identity>> {
+        let identity: Identity = match self.get(head, "/v1/me").await {
             Err(error) if error.kind == ErrorKind::Denied => return Ok(None),
             answer => {
                 serde_json::from_value(answer?).context(ErrorKind::Other, "reading the caller's role")?
@@ -128,39 +142,34 @@ impl Office {
         Ok(identity.is_personal.then_some(identity))
     }
 
-    /// Calls the admin API with the token and the address of a request.
-    async fn call(&self, head: &Parts, method: Method, path: &str, body: Bytes) -> Result<Value> {
-        let from: Source = head.extensions.get().copied().unwrap_or_default();
-        let mut request = http::Request::builder().method(method).uri(path).extension(from);
-        if let Some(token) = head.headers.get(AUTHORIZATION) {
-            request = request.header(AUTHORIZATION, token);
-        }
-        let request = request.body(Body::from(body)).context(ErrorKind::Invalid, "passing the request on")?;
-        let (answer, body) = self.node_access.call(request).await.into_parts();
-        let body =
-            to_bytes(body, ANSWER_BYTES_MAX).await.context(ErrorKind::Unknown, "reading the answer")?;
-        if !answer.status.is_success() {
-            return Err(OpError::from_answer(
-                path,
-                &Answer { status: answer.status, headers: answer.headers, body },
-            ));
-        }
-        serde_json::from_slice(&body).context(ErrorKind::Unknown, "reading the answer")
+    /// Writes to the journal what the visitor is about to get.
+    pub async fn disclose(&self, head: &Parts, disclosure: &Disclosure) -> Result<()> {
+        let written = self.call(head, Method::POST, "/v1/disclosures", json_body(disclosure)?).await;
+        written.map(drop).map_err(OpError::of_read)
+    }
+
+    pub async fn get(&self, head: &Parts, path: &str) -> Result<Value> {
+        self.call(head, Method::GET, path, Bytes::new()).await
+    }
+
+    /// Calls the admin API with the sign-in and the address of a request.
+    pub async fn call(&self, head: &Parts, method: Method, path: &str, body: Bytes) -> Result<Value> {
+        let from = head.extensions.get().copied().unwrap_or_default();
+        let bearer = bearer(head).map(|(secret, _)| secret.to_owned());
+        self.backend.call(AdminCall { method, path: path.to_owned(), bearer, from, body }).await
     }
 }
 
-/// Finds a file by the path that it has below `deploy`, so that the scripts' imports hold in the source too. The page
-/// itself links the shared files by their shorter path.
-fn page_file(path: &str) -> Option<Response<String>> {
-    match path.rsplit_once('/')? {
-        ("", name) => file(&PAGE, name),
-        ("/office/page", name) => file(&PARTS, name),
-        ("/console" | "/monitor/src/console", name) => file(&SHARED, name),
-        _ => None,
-    }
+/// Returns the secret or the token of a request, and what follows its [`STAMP_MARK`].
+pub fn bearer(head: &Parts) -> Option<(&str, &str)> {
+    let bearer = head.headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")?;
+    let stamped =
+        bearer.split_once(STAMP_MARK).filter(|(secret, _)| admin::security::sign_in::is_secret(secret));
+    Some(stamped.unwrap_or((bearer, "")))
 }
 
-fn check_role(Identity { name, role, .. }: &Identity, least: PersonRole) -> Result<()> {
+/// Refuses a person whose role is below `least`.
+pub fn check_role(Identity { name, role, .. }: &Identity, least: PersonRole) -> Result<()> {
     if *role < least {
         let message = format!("{name} has the role {role}, but this needs the role {least}: ask a treasurer");
         return Err(OpError::new(ErrorKind::Denied, message));
@@ -178,26 +187,32 @@ fn check_pause(request: &EventRequest) -> Result<()> {
 
 /// Replaces the token by its digest, which browsers cannot compute.
 fn with_digest(Acceptance { code, token }: Acceptance) -> Result<Bytes> {
+    json_body(&json!({ "code": code, "token": digest_of_token(&token)? }))
+}
+
+/// Returns the digest of a token that a browser has generated. `Invalid` if it is too short to be safe.
+pub fn digest_of_token(token: &str) -> Result<Digest> {
     if token.len() != TOKEN_DIGITS || !token.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(OpError::new(
             ErrorKind::Invalid,
             format!("a token has {TOKEN_DIGITS} random hex digits"),
         ));
     }
-    json_body(&json!({ "code": code, "token": Digest::of(token.as_bytes()) }))
+    Ok(Digest::of(token.as_bytes()))
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+/// Reads the JSON body of a request.
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).context(ErrorKind::Invalid, "invalid request body")
 }
 
-fn refusal(error: OpError) -> Response<String> {
+pub fn refusal(error: OpError) -> Response<String> {
     let (status, body) = error.into_answer();
     respond(status, JSON, json!(body).to_string())
 }
 
 /// Answers with the status at which the page signs out.
-fn unknown_token() -> Response<String> {
+pub fn unknown_token() -> Response<String> {
     let message =
         "the token is unknown, expired, revoked or not a person's own: ask a treasurer for an invitation";
     let mut response = refusal(OpError::new(ErrorKind::Denied, message));

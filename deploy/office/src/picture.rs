@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use monitor::live::Live;
 use monitor::live::model::Picture;
-use node::office::NodeAccess;
 use parking_lot::Mutex;
+
+use crate::backend::Backend;
 
 const UNREAD_FOR: Duration = Duration::from_secs(60);
 
@@ -22,12 +23,12 @@ struct Watched {
 
 impl Watch {
     /// Draws the picture, and starts to poll if nobody was looking.
-    pub fn picture(self: &Arc<Self>, node_access: &NodeAccess) -> Picture {
+    pub fn picture(self: &Arc<Self>, backend: &dyn Backend) -> Picture {
         let mut watched = self.0.lock();
         let live = match watched.take() {
             Some(watched) => watched.live,
             None => {
-                let live = Live::start(node_access.reader(), String::new());
+                let live = Live::start(backend.reader(), String::new());
                 world::background::spawn(Box::pin(end_when_unread(Arc::downgrade(self))));
                 live
             }

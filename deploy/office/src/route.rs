@@ -15,25 +15,36 @@ pub(super) enum Route {
     Admin,
     Invitation,
     Accept,
+    SignIn,
     Pause,
     Audience(BuildId),
     User,
+    Journal,
     Picture,
+}
+
+/// Refuses a request that another site has caused.
+pub fn check_origin(head: &Parts) -> Result<()> {
+    let is_foreign = head.headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin");
+    // Older browsers lack that header, but ask before they send JSON to another site.
+    let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    if is_foreign || (head.method == Method::POST && !is_json) {
+        return Err(OpError::new(ErrorKind::Denied, "the office takes only JSON from its own page"));
+    }
+    Ok(())
 }
 
 impl Route {
     /// Finds the route of a request. `Denied` if another site has caused it.
     pub fn of(head: &Parts) -> Result<Route> {
-        let is_foreign = head.headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin");
-        // Older browsers lack that header, but ask before they send JSON to another site.
-        let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
-        if is_foreign || (head.method == Method::POST && !is_json) {
-            return Err(OpError::new(ErrorKind::Denied, "the office takes only JSON from its own page"));
-        }
+        check_origin(head)?;
         let words: Vec<&str> = head.uri.path().split('/').skip(1).collect();
         Ok(match (head.method.as_str(), &*words) {
             ("GET", ["v1", "me" | "people" | "approvals" | "event" | "events"] | ["v1", "events", _])
-            | ("POST", ["v1", "approvals", _] | ["v1", "approvals", _, "decline"]) => Route::Admin,
+            | ("POST", ["v1", "approvals", _] | ["v1", "approvals", _, "decline"])
+            | ("POST", ["v1", "sign-ins", "extend" | "end"] | ["v1", "builds", _, "review"]) => Route::Admin,
+            ("POST", ["office", "sign-in"]) => Route::SignIn,
+            ("GET", ["office", "journal"]) => Route::Journal,
             ("POST", ["v1", "invitations", "show"]) => Route::Invitation,
             ("POST", ["v1", "invitations", "accept"]) => Route::Accept,
             ("POST", ["v1", "event"]) => Route::Pause,
@@ -49,9 +60,10 @@ impl Route {
     /// Returns the least role; `None` if no token is needed. The guard may ask for more in what is passed on.
     pub fn role(self) -> Option<PersonRole> {
         match self {
-            Route::Invitation | Route::Accept => None,
+            Route::Invitation | Route::Accept | Route::SignIn => None,
             Route::Admin | Route::Audience(_) => Some(PersonRole::Marketing),
             Route::User => Some(PersonRole::Support),
+            Route::Journal => Some(PersonRole::Viewer),
             Route::Pause | Route::Picture => Some(PersonRole::Operator),
         }
     }
@@ -84,7 +96,7 @@ mod tests {
             assert!(checks_token || matches!(route, Route::Invitation | Route::Accept), "{method} {path}");
             passed += 1;
         }
-        assert_eq!(passed, 11, "the threat model says what a token alone can do");
+        assert_eq!(passed, 14, "the threat model says what a token alone can do");
     }
 
     #[test]

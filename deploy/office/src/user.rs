@@ -1,19 +1,29 @@
 //! Looks one user up for support, as `hongbao user show` does.
 
+use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use admin::money::support::Support;
 use admin::money::user_report::{History, deleted};
 use admin::text::rfc3339;
-use node::office::NodeAccess;
+use payment::payout::id::{ORDER_ID_LEN, SHORT_ID_LEN};
 use serde_json::{Value, json};
+use ticket::id::PacketId;
 use ticket::user::Login;
 
-/// Returns the `events` of `hongbao user show`, each with its name and time zone.
-pub(super) async fn look_up(node_access: &NodeAccess, id: &str) -> Result<Value> {
-    let login = id.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?;
-    let user = node_access.user(login).await?;
-    let reader = node_access.reader();
+use crate::backend::Backend;
+
+/// Returns the `events` of `hongbao user show`, each with its name and time zone. `id` names the user, or one of his
+/// packets or orders.
+pub(super) async fn look_up(backend: &dyn Backend, id: &str) -> Result<Value> {
+    let reader = backend.reader();
     let support = Support::connect(&reader).await?;
+    let (login, found_by) = match owner(&reader, &support, id).await? {
+        Some(found) => found,
+        None => (id.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?, "user"),
+    };
+    let user = payment::names::find(backend.kv(), login).await?;
+    let only_numbers = "the cluster takes only numbers as user ids until every node is upgraded";
+    let user = user.context(ErrorKind::Unavailable, only_numbers)?;
     let deleted = deleted::notes(&reader).await;
     let mut events = Vec::new();
     for (build, record) in support.events().await? {
@@ -21,12 +31,30 @@ pub(super) async fn look_up(node_access: &NodeAccess, id: &str) -> Result<Value>
             continue;
         }
         let history = History::read(&reader, &support, build, record.as_ref(), &user).await?;
-        let mut report = history.report(node_access.now(), &rfc3339)?;
+        let mut report = history.report(backend.now(), &rfc3339)?;
         if let Some(record) = &record {
             report["name"] = record.title().into();
             report["timezone"] = record.timezone.as_str().into();
         }
         events.push(report);
     }
-    Ok(json!({ "user": id, "events": events, "deleted": deleted.len() }))
+    Ok(json!({ "user": login.to_string(), "found_by": found_by, "events": events, "deleted": deleted.len() }))
+}
+
+/// Finds the user who has the packet or the order with this id, and says which it is.
+async fn owner(reader: &Connected, support: &Support<'_>, id: &str) -> Result<Option<(Login, &'static str)>> {
+    if let Ok(packet) = id.parse::<PacketId>() {
+        match support.packet(packet).await {
+            Ok(trace) => return Ok(trace.user_id.map(|login| (login, "packet"))),
+            Err(error) if error.is_transient() => return Err(error),
+            // A user's id can look like a packet's.
+            Err(_) => return Ok(None),
+        }
+    }
+    let may_be_order = [ORDER_ID_LEN, SHORT_ID_LEN].contains(&id.len()) && id.starts_with(['h', 'H']);
+    if !may_be_order || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        return Ok(None);
+    }
+    let payee: Option<Login> = reader.get(&format!("/v1/orders/{id}")).await?;
+    Ok(payee.map(|login| (login, "order")))
 }

@@ -11,6 +11,7 @@ pub mod pipes;
 
 pub mod approval;
 pub mod bundle;
+pub mod clerk;
 pub mod cluster_dir;
 pub mod exit;
 pub mod failure;

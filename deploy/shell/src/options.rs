@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::cluster::discovery::discover;
-use admin::config::{Cluster, PERSON};
+use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::{BuildDir, was_activated};
@@ -18,12 +18,12 @@ use world::disk::{Disk, RealDisk};
 use world::net::{Net, TcpNet, TlsNet};
 
 use crate::cluster_dir::ClusterDir;
-use crate::{hint, names, tunnel};
+use crate::{clerk, hint, names, tunnel};
 
 /// Variable that names the cluster's directory if neither `--dir` nor `--cluster` is given.
 pub const DIR_VARIABLE: &str = "HONGBAO_DIR";
-const CLUSTER_VARIABLE: &str = "HONGBAO_CLUSTER";
-const TOKEN_VARIABLE: &str = "HONGBAO_TOKEN_FILE";
+pub const CLUSTER_VARIABLE: &str = "HONGBAO_CLUSTER";
+pub const TOKEN_VARIABLE: &str = "HONGBAO_TOKEN_FILE";
 /// Maximum length of a reason. It fits the head of a request even if every character is escaped.
 const REASON_CHARS_MAX: usize = 500;
 
@@ -133,8 +133,12 @@ pub fn connect_to(mut cluster: Cluster) -> Result<Connected> {
 /// Returns the network over which commands reach the nodes, with the caller's certificate. Only a cluster with
 /// `[install]` has tunnels.
 pub fn net_to(cluster: &Cluster) -> Result<Arc<dyn Net>> {
-    let tls = cluster.tls(PERSON, false)?;
-    let dialler = if cluster.install.is_some() { tunnel::dialler(cluster) } else { Arc::new(TcpNet) };
+    let tls = cluster.tls(clerk::certificate(), false)?;
+    let dialler = if cluster.install.is_some() && !clerk::is_treasurys() {
+        tunnel::dialler(cluster)
+    } else {
+        Arc::new(TcpNet)
+    };
     Ok(TlsNet::over(dialler, tls))
 }
 

@@ -4,8 +4,9 @@
 //!   every treasury     reports to the nodes, and attends to its share of each unfinished event's winners
 //!   the lease's holder also logs holds and revocations, and saves snapshots
 //! ```
-//! Invariants: it only makes calls, and opens no port. Lease and shares avoid duplicate work, and no safety rests on
-//! them.
+//! Invariants: it only makes calls. Lease and shares avoid duplicate work, and no safety rests on them.
+//!
+//! Not here: its office (crate `desk`).
 
 mod attendant;
 mod duty;
@@ -31,7 +32,7 @@ use kvsvr::api::Kv;
 use payment::records::StoreFault;
 use shell::cluster_dir::ClusterDir;
 use ticket::control::{EventRecord, EventState};
-use tokio::sync::watch::channel;
+use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use world::backoff::Backoff;
@@ -72,6 +73,7 @@ struct Shared {
     /// The name of this process among the treasuries.
     instance: String,
     problems: Problems,
+    has_lease: Sender<bool>,
 }
 
 pub struct Service(Arc<Shared>);
@@ -96,6 +98,7 @@ impl Service {
             certificate_expires,
             instance,
             problems,
+            has_lease: Sender::new(false),
         })))
     }
 
@@ -114,6 +117,11 @@ impl Service {
             never = Shared::follow_lease(shared, duty.clone()) => match never {},
             never = shared.follow_share(duty) => match never {},
         }
+    }
+
+    /// Returns whether this treasury has the lease, now and at each change.
+    pub fn has_lease(&self) -> Receiver<bool> {
+        self.0.has_lease.subscribe()
     }
 
     /// Gives its lease or share up, so that the others need not wait for its end.

@@ -6,6 +6,7 @@
 //!   FOLDER/NAME.crt NAME.key    certificate (followed by its chain) and key of a node or a person
 //!   FOLDER/edge.crt edge.key    for users' ports, from a CA that phones trust; default: NAME's
 //!   FOLDER/office.crt .key      for the office, from a CA that the staff's browsers trust; default: NAME's
+//!   FOLDER/NAME-office.crt .key the same for NAME alone, such as the treasury, whose key no node may have
 //! ```
 //! The files may change at any time, and new connections use them within a second. The previous files stay in
 //! use while the new ones cannot be read, do not match each other, or hold a key that is not unwrapped yet
@@ -362,8 +363,9 @@ impl Keys {
         let is_node = matches!(holder(own, name, cluster)?, Subject::Node { .. });
         let (for_users, key_for_users) =
             if is_node && edge.bytes.is_ok() { (edge, edge_key) } else { (own, own_key) };
+        let serves_office = is_node || !office.path.ends_with(PublicCertificate::Office.file_name());
         let (for_office, key_for_office) =
-            if is_node && office.bytes.is_ok() { (office, office_key) } else { (own, own_key) };
+            if serves_office && office.bytes.is_ok() { (office, office_key) } else { (own, own_key) };
         let (expires, expires_first) = first_expiry(authorities, own, for_users, for_office)?;
 
         let mut roots = RootCertStore::empty();

@@ -6,6 +6,7 @@
 //!   snapshots/ID              a snapshot
 //!   pages/VERSION             the list of the files of the sponsors' pages
 //!   directory                 the cluster's directory
+//!   desk/…                    the papers of the treasury's office
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -34,13 +34,14 @@ const NOTE: &str = "controls";
 const JOURNAL_KEY: &str = "hongbao/journal";
 const PEOPLE_PREFIX: &str = "hongbao/people/";
 const DELAY_PREFIX: &str = "hongbao/delay/";
+const PASSKEY_PREFIX: &str = "hongbao/passkey/";
 const APPROVAL_PREFIX: &str = "hongbao/approval/";
 
 /// The records that a restored cluster gets in place of its snapshot's, by the beginnings of their keys.
 pub const REPLACED: [&str; 6] =
     [PEOPLE_PREFIX, DELAY_PREFIX, REVOKED_KEY, SESSIONS_KEY, RESOURCES_KEY, lasting::PREFIX];
 /// The records that it gets if its snapshot lacks them. With these, it can verify the later journals of issue.
-pub const ADDED: [&str; 3] = [ISSUER_PREFIX, ENDORSEMENT_PREFIX, NAME_KEY];
+pub const ADDED: [&str; 4] = [ISSUER_PREFIX, ENDORSEMENT_PREFIX, NAME_KEY, PASSKEY_PREFIX];
 /// The records that a restore has rules of its own for.
 const JUDGED: [&str; 4] = [EVENT_KEY, PAST_PREFIX, KEY_LIST_PREFIX, APPROVAL_PREFIX];
 

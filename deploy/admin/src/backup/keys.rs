@@ -118,6 +118,14 @@ impl StoreKey {
         Digest(*blake3::keyed_hash(&derive("hongbao 2027 backup names", &self.secret), content).as_bytes())
     }
 
+    /// Authenticates a text for the treasury's office.
+    pub(super) fn stamp(&self, text: &str) -> Digest {
+        Digest(
+            *blake3::keyed_hash(&derive("hongbao 2027 backup stamps", &self.secret), text.as_bytes())
+                .as_bytes(),
+        )
+    }
+
     fn cipher(&self) -> RandomizedNonceKey {
         let key = derive("hongbao 2027 backup objects", &self.secret);
         RandomizedNonceKey::new(&AES_256_GCM_SIV, &*key).expect("the key has the cipher's length")

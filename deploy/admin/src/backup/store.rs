@@ -36,7 +36,7 @@ const DIRECTORY: &str = "directory";
 const REGION_DEFAULT: &str = "us-east-1";
 
 pub struct Store {
-    site: Arc<Site>,
+    pub(super) site: Arc<Site>,
     pub(super) main: Arc<Log>,
     builds: Mutex<BTreeMap<BuildId, Arc<BuildLog>>>,
     /// The length of the cluster's journal when this process last logged its controls. It is locked while they are

@@ -12,8 +12,16 @@ use super::{Cluster, Node};
 
 /// File name, without extension, of the office's optional certificate and key.
 pub const OFFICE: &str = "office";
+/// The same for the treasury's office. No node gets this key.
+pub const TREASURY_OFFICE: &str = "treasury-office";
+/// The file beside `cluster.toml` that has the address of the staff's chat.
+pub const WEBHOOK_FILE: &str = "secrets/webhook.key";
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
+const UNPRIVILEGED_FROM: u16 = 1_024;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Office {
     /// Address that people open, where it differs from the nodes' own: `https://office.example.com/`.
@@ -21,6 +29,50 @@ pub struct Office {
     pub url: Option<String>,
     /// The control nodes that serve the office, each with its port. A node that was removed may stay listed.
     pub ports: BTreeMap<NodeId, u16>,
+    /// Address at which the treasury serves the office, with the pages for running an event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub treasury_url: Option<String>,
+    /// Port on which the treasury listens; by default that of its address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub treasury_port: Option<u16>,
+    /// True if a token no longer approves requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub approvals_need_passkey: bool,
+}
+
+/// The place of the treasury's office.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TreasuryOffice {
+    /// The address that people open, with a final slash.
+    pub url: String,
+    pub port: u16,
+    /// True for `http://localhost`, the one address at which browsers allow passkeys without TLS.
+    pub is_local: bool,
+}
+
+impl Office {
+    fn of_treasury(&self) -> Result<Option<TreasuryOffice>, String> {
+        let Some(url) = &self.treasury_url else { return Ok(None) };
+        let wrong = |why: &str| format!("office.treasury_url = {url:?}: {why}");
+        let example = "write an address without a path, such as https://finance.example.com:7009";
+        let uri: http::Uri = url.parse().map_err(|_| wrong(example))?;
+        let host = uri.host().unwrap_or_default();
+        let is_local = uri.scheme_str() == Some("http") && host == "localhost";
+        if !(is_local || is_page_url(url)) || uri.path() != "/" {
+            return Err(wrong(example));
+        }
+        if host.starts_with('[') || host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+            return Err(wrong("passkeys do not work at an IP address, so give the machine a host name"));
+        }
+        let port =
+            self.treasury_port.or(uri.port_u16()).unwrap_or(if is_local { HTTP_PORT } else { HTTPS_PORT });
+        if port < UNPRIVILEGED_FROM {
+            return Err(wrong(
+                "the treasury cannot listen below port 1024, so add a port or set treasury_port",
+            ));
+        }
+        Ok(Some(TreasuryOffice { url: format!("{}/", url.trim_end_matches('/')), port, is_local }))
+    }
 }
 
 impl Cluster {
@@ -41,8 +93,34 @@ impl Cluster {
         addresses.map(|address| format!("{scheme}://{address}/")).collect()
     }
 
+    /// Returns the place of the treasury's office, if it serves one. A cluster without a store has no treasury.
+    pub fn treasury_office(&self) -> Option<TreasuryOffice> {
+        self.backup.as_ref()?;
+        self.office.as_ref()?.of_treasury().ok()?
+    }
+
+    fn check_treasury_office(&self, office: &Office) -> Result<(), String> {
+        let treasury = office.of_treasury()?;
+        if treasury.as_ref().is_some_and(|treasury| self.office_urls().contains(&treasury.url)) {
+            return Err(
+                "office.treasury_url: it is the nodes' address too; give the treasury its own".to_owned()
+            );
+        }
+        if treasury.is_some_and(|treasury| !treasury.is_local) && self.tls_dir.is_none() {
+            return Err("office.treasury_url: without tls_dir it must be http://localhost:PORT".to_owned());
+        }
+        if office.approvals_need_passkey && self.treasury_office().is_none() {
+            let fix = "set treasury_url, and give the cluster a backup store";
+            return Err(format!(
+                "office.approvals_need_passkey: only the treasury's office takes passkeys; {fix}"
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn check_office(&self) -> Result<(), String> {
         let Some(office) = &self.office else { return Ok(()) };
+        self.check_treasury_office(office)?;
         if let Some(url) = office.url.as_ref().filter(|url| !is_page_url(url)) {
             return Err(format!(
                 "office.url = {url:?}: write an address such as https://office.example.com/"
@@ -101,6 +179,11 @@ mod tests {
             ("ports = {}", "office.ports:"),
             ("ports.a1 = 0", "office.ports.a1:"),
             ("ports.b1 = 7000", "office.ports.b1:"),
+            ("treasury_url = 'https://10.0.0.7:7009'\nports.a1 = 8443", "office.treasury_url"),
+            ("treasury_url = 'http://finance.example:7009'\nports.a1 = 8443", "office.treasury_url"),
+            ("treasury_url = 'https://finance.example'\nports.a1 = 8443", "office.treasury_url"),
+            ("treasury_url = 'https://a1:8443'\nports.a1 = 8443", "office.treasury_url"),
+            ("approvals_need_passkey = true\nports.a1 = 8443", "office.approvals_need_passkey"),
             ("url = 'http://office.example'\nports.a1 = 8443", "office.url"),
             ("url = 'https://office.example/#x'\nports.a1 = 8443", "office.url"),
         ] {

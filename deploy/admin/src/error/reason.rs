@@ -27,6 +27,10 @@ pub enum Reason {
         by: String,
     },
     RequestExpired,
+    /// The approval has to be signed with a passkey, in the office at this address.
+    NeedsPasskey {
+        office: String,
+    },
     /// The command has no terminal on which to ask, and lacks `--yes`.
     NeedsConfirmation,
     /// Another command changed the same record at the same time. Repeating is safe.

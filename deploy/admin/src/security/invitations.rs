@@ -11,6 +11,7 @@ use world::UnixMs;
 use world::subject::PersonRole;
 
 use crate::error::Result;
+use crate::security::passkeys::Passkey;
 use crate::security::people::new_token;
 
 pub const INVITATION_PREFIX: &str = "hongbao/invitation/";
@@ -71,6 +72,17 @@ pub struct AcceptRequest {
     pub code: String,
     /// Digest of the new token's text.
     pub token: Digest,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passkey: Option<Box<NewPasskey>>,
+}
+
+/// A passkey that is valid for as long as the new token.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewPasskey {
+    /// The token's text. Staff can read its digest, and must not be able to attach a passkey to it.
+    pub token: String,
+    pub key: Passkey,
 }
 
 /// The outcome of accepting an invitation.

@@ -5,7 +5,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use admin::config::PERSON;
 use admin::connection::Connected;
 use admin::doctor::{self, Caller, Checks, Line, Verdict};
 use admin::error::Result;
@@ -54,7 +53,10 @@ pub(super) fn caller(target: &Target, connected: &Connected) -> Result<Caller> {
     Ok(Caller {
         file: target.cluster()?,
         program: node::health::program::current(),
-        certificate_expires: connected.cluster.tls(PERSON, false)?.map(|tls| tls.expires()),
+        certificate_expires: connected
+            .cluster
+            .tls(shell::clerk::certificate(), false)?
+            .map(|tls| tls.expires()),
         now: SystemClock::new().now(),
     })
 }

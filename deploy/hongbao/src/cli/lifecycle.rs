@@ -5,7 +5,7 @@
 //! Not here: the order of the steps, and when to wait or stop (`admin::lifecycle`).
 
 mod amend;
-mod finish;
+pub(super) mod finish;
 mod launch;
 pub(super) mod next;
 mod pages;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin::backup::treasury_link;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
@@ -195,6 +196,13 @@ async fn invite(Invite { name, role, days, target, why, dry_run }: Invite, forma
     }
     let Invitation { name, expires_ms, .. } = send_invitation(&connected, &request).await?;
     let link = format!("{office}#invite={code}");
+    let treasury_link = match treasury_link(&connected.cluster, &code, &name, role) {
+        Ok(link) => link,
+        Err(error) => {
+            eprintln!("hongbao: warning: the link gives no passkey, because {error}");
+            None
+        }
+    };
     let until = format.time(expires_ms, &format.timezone(&connected).await);
     eprintln!("Give this link to {name}, and to nobody else. It works once, until {until}.");
     if role == PersonRole::Treasurer && connected.cluster.treasurers > 1 {
@@ -202,8 +210,8 @@ async fn invite(Invite { name, role, days, target, why, dry_run }: Invite, forma
             "{name} then reads a check code to the treasurer who approves it: see `hongbao approvals`."
         );
     }
-    let shown = json!({ "name": name, "role": role, "link": link, "code": code, "expires_ms": expires_ms });
-    print(format, &shown, |_| link.clone())
+    let shown = json!({ "name": name, "role": role, "link": link, "treasury_link": treasury_link, "code": code, "expires_ms": expires_ms });
+    print(format, &shown, |_| treasury_link.unwrap_or(link))
 }
 
 async fn cancel_invitation(connected: &Connected, name: String, dry_run: bool, format: Format) -> Result<()> {

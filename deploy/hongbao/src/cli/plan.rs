@@ -25,6 +25,7 @@ use world::disk::RealDisk;
 use world::rng::Seed;
 use world::text::grouped;
 
+pub(super) use self::html::previews;
 pub(super) use self::html::terms::warn_if_incomplete;
 use self::paying::BackendArgs;
 use super::plan_init::{self, InitArgs};

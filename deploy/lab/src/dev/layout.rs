@@ -3,7 +3,6 @@
 //! Invariant: `DIR/<node>/pid` is locked as long as the node's process lives, and holds its process id. The
 //! same holds for `DIR/wallet/pid` and `DIR/treasury/pid`.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -27,7 +26,9 @@ use super::process;
 const BASE_PORT: u16 = 7000;
 /// Place of the embedded wallet's port, which follows those of the first node.
 const WALLET_PORT_OFFSET: u16 = 6;
-const _: () = assert!(WALLET_PORT_OFFSET < PORTS_PER_NODE);
+/// The same for the treasury's office.
+const TREASURY_PORT_OFFSET: u16 = 9;
+const _: () = assert!(WALLET_PORT_OFFSET < PORTS_PER_NODE && TREASURY_PORT_OFFSET < PORTS_PER_NODE);
 pub(crate) const NODES: [&str; 3] = ["a1", "b1", "c1"];
 
 const WORKERS: &str = "TOKIO_WORKER_THREADS";
@@ -78,7 +79,10 @@ impl DevDir {
         if payouts.is_embedded() {
             check_free(wallet)?;
         }
-        let mut office = Office { url: None, ports: BTreeMap::new() };
+        let treasury_port = base_port + TREASURY_PORT_OFFSET;
+        check_free(SocketAddr::from((Ipv4Addr::LOCALHOST, treasury_port)))?;
+        let mut office =
+            Office { treasury_url: Some(format!("http://localhost:{treasury_port}")), ..Office::default() };
         for (place, node) in nodes.iter().enumerate() {
             let port = Ports::block(base_port, place)?.office;
             check_free(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;

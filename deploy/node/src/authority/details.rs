@@ -30,8 +30,10 @@ use payment::cash::{CashBook, Way};
 use payment::payout::mandate::{Mandate, mandate_key};
 use payment::reconcile::follow::explained_max;
 use ticket::control::{EventRecord, EventState, SlotWindow};
+use ticket::digest::Digest;
 use ticket::edition::Edition;
 use ticket::id::BuildId;
+use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use world::UnixMs;
 
@@ -66,6 +68,24 @@ struct Facts {
     now: UnixMs,
 }
 
+/// Returns the card of a plan that is not minted yet: of its launch, or of the amendment of the edition `before`.
+pub fn of_sketch(before: Option<Manifest>, after: Manifest) -> Details {
+    let plan = |manifest: Manifest| Plan {
+        digest: Digest::of(b""),
+        budget: Stake::of(&manifest, None),
+        slots: manifest.roster().planned_windows(),
+        manifest,
+    };
+    let facts = Facts { plan: Some(plan(after)), replaced: before.map(plan), ..Facts::default() };
+    let step = match facts.replaced {
+        Some(_) => facts.amend(Kind::Amend, ""),
+        None => facts.activate(&BTreeSet::new()),
+    };
+    let mut details = Details::new(vec![step]);
+    facts.add_plan(&mut details);
+    details
+}
+
 impl Judge<'_> {
     /// Returns the figures of a proposal. `agenda` has its steps, if it has several.
     pub(super) async fn details(&self, proposal: &Proposal, agenda: Option<&Agenda>) -> Result<Details> {
@@ -81,22 +101,8 @@ impl Judge<'_> {
         };
         let base = facts.event.as_ref().map(|event| event.manifest);
         let mut details = Details { event: facts.event_name(proposal), base, ..Details::new(steps) };
-        let Some(plan) = &facts.plan else { return Ok(details) };
-        details.sponsors = plan.sponsors();
-        details.more_sponsors = cut(&mut details.sponsors);
-        let kind = details.steps.first().map(|step| step.kind);
-        if !matches!(kind, Some(Kind::Activate | Kind::Amend | Kind::UndoAmendment | Kind::Reinstate)) {
-            return Ok(details);
-        }
-        details.plan = Some(Box::new(plan.tables()));
-        let mut warnings = Vec::new();
-        if let Some(replaced) = &facts.replaced {
-            changes::add(&mut details, &replaced.manifest, &plan.manifest);
-            warnings = warnings::of_changes(&replaced.manifest, &plan.manifest);
-        }
-        warnings.extend(warnings::of_plan(plan));
-        details.warnings = warnings::capped(warnings);
-        if let Proposal::Agenda(request) = proposal {
+        facts.add_plan(&mut details);
+        if let (Proposal::Agenda(request), Some(_)) = (proposal, &details.plan) {
             let short = |warning: &Worded| Worded { en: shortened(&warning.en), zh: shortened(&warning.zh) };
             details.input_warnings = warnings::capped(request.warnings.iter().map(short).collect());
         }
@@ -243,6 +249,25 @@ impl Judge<'_> {
 }
 
 impl Facts {
+    /// Adds the sponsors and, if the first step puts a plan in force, its tables, changes and warnings.
+    fn add_plan(&self, details: &mut Details) {
+        let Some(plan) = &self.plan else { return };
+        details.sponsors = plan.sponsors();
+        details.more_sponsors = cut(&mut details.sponsors);
+        let kind = details.steps.first().map(|step| step.kind);
+        if !matches!(kind, Some(Kind::Activate | Kind::Amend | Kind::UndoAmendment | Kind::Reinstate)) {
+            return;
+        }
+        details.plan = Some(Box::new(plan.tables()));
+        let mut warnings = Vec::new();
+        if let Some(replaced) = &self.replaced {
+            changes::add(details, &replaced.manifest, &plan.manifest);
+            warnings = warnings::of_changes(&replaced.manifest, &plan.manifest);
+        }
+        warnings.extend(warnings::of_plan(plan));
+        details.warnings = warnings::capped(warnings);
+    }
+
     fn event_name(&self, proposal: &Proposal) -> Option<EventName> {
         if let Some(record) = &self.event {
             let EventRecord { event: id, build, timezone, .. } = record.clone();

@@ -10,17 +10,18 @@
 //! Not here: which commands are deeds (`deeds.rs`).
 
 mod elsewhere;
+mod identity;
 mod invitees;
 mod recovery;
+mod signing_in;
 mod tokens;
 mod treasury;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::config::TREASURY;
-use admin::connection::viewer_token;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::older::NO_ENDPOINT;
 use admin::security::journal::{Command, End, Note, Outcome, noted};
@@ -37,18 +38,20 @@ use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use ticket::digest::Digest;
-use world::net::{AuthThrottle, PeerIdentity, Source};
+use world::net::{AuthThrottle, Source};
 use world::rights::{PortKind, Right};
-use world::subject::PersonRole::{Operator, Treasurer, Viewer};
-use world::subject::{NodeRole, PersonRole, Subject};
+use world::subject::PersonRole::{Operator, Treasurer};
+use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
 use self::elsewhere::end_elsewhere;
 use self::tokens::Known;
 use crate::approvals::{self, DeedEnd, Permit};
 use crate::authority::deeds::{Builds, Judge, Verdict};
-use crate::authority::people::{self, ADMIN, ANYBODY};
+use crate::authority::passkeys::Passkeys;
+use crate::authority::people::{self, ANYBODY};
 use crate::authority::proposal::{Proposal, recognise, recognise_early_start};
+use crate::authority::sign_ins::SignIn;
 use crate::authority::{agendas, journal, overtaken, rights};
 use crate::context::receive;
 use crate::payouts::mandates::Mandates;
@@ -78,11 +81,19 @@ pub(crate) struct Guard {
     takes_two: bool,
     builds: Builds,
     payouts: Mandates,
-    /// `None` if the cluster has no recovery key.
-    recovery: Option<RecoveryVerifier>,
+    proofs: Proofs,
+    /// The sign-ins that were last used here, by the digests of their secrets.
+    sign_ins: Mutex<BTreeMap<Digest, SignIn>>,
     known: tokio::sync::Mutex<Known>,
     wrong: Mutex<AuthThrottle>,
     last_wrong: Mutex<VecDeque<Digest>>,
+}
+
+/// The proofs that a cluster takes beside tokens and certificates.
+#[derive(Default)]
+pub(crate) struct Proofs {
+    pub recovery: Option<RecoveryVerifier>,
+    pub passkeys: Option<Passkeys>,
 }
 
 /// An authorised call.
@@ -100,6 +111,10 @@ pub(crate) fn words(path: &str) -> Vec<&str> {
     path.strip_prefix("/v1/").unwrap_or(path).split('/').collect()
 }
 
+fn bearer(head: &Parts) -> Option<&str> {
+    head.headers.get("authorization")?.to_str().ok()?.strip_prefix("Bearer ")
+}
+
 struct Caller {
     name: String,
     role: PersonRole,
@@ -111,12 +126,22 @@ struct Caller {
     is_personal: bool,
     /// True for the treasury of a cluster with two treasurers.
     is_treasury: bool,
+    /// The digest of the secret that the caller has shown, with its sign-in.
+    sign_in: Option<Box<(Digest, SignIn)>>,
 }
 
 impl Caller {
     fn new(name: String, role: PersonRole, head: &Parts) -> Caller {
         let from = head.extensions.get().copied().unwrap_or_default();
-        Caller { name, role, from, may_be_treasurer: false, is_personal: false, is_treasury: false }
+        Caller {
+            name,
+            role,
+            from,
+            may_be_treasurer: false,
+            is_personal: false,
+            is_treasury: false,
+            sign_in: None,
+        }
     }
 
     fn treasury(role: PersonRole, head: &Parts) -> Caller {
@@ -168,7 +193,7 @@ impl Guard {
         treasurers: u8,
         builds: Builds,
         payouts: Mandates,
-        recovery: Option<RecoveryVerifier>,
+        proofs: Proofs,
     ) -> Arc<Guard> {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         let takes_two = people::takes_two(treasurers, token.as_deref());
@@ -182,7 +207,8 @@ impl Guard {
             takes_two,
             builds,
             payouts,
-            recovery,
+            proofs,
+            sign_ins: Mutex::default(),
             known,
             wrong,
             last_wrong,
@@ -212,13 +238,12 @@ impl Guard {
                     allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
                 }
                 let call = Call { method, path: path.clone(), body, by: ANYBODY.to_owned(), holder };
-                if words.starts_with(&["invitations"]) {
-                    return Box::pin(self.serve_invitee(&head, call)).await;
-                }
-                if words == ["people", "recovery"] {
-                    return Box::pin(self.serve_recovery(&head, call)).await;
-                }
-                return work(call).await;
+                return match words[..] {
+                    ["invitations", ..] => Box::pin(self.serve_invitee(&head, call)).await,
+                    ["people", "recovery"] => Box::pin(self.serve_recovery(&head, call)).await,
+                    ["sign-ins"] => Box::pin(self.serve_sign_in(&head, call)).await,
+                    _ => work(call).await,
+                };
             }
             _ => return Err(unknown(&words)),
         };
@@ -236,19 +261,39 @@ impl Guard {
             let Caller { name, role, is_personal, .. } = caller;
             return Ok(Json(Identity { name, role, is_personal }).into_response());
         }
-        if !matches!(right, Some(Right::Command(_))) {
-            return work(Call { method, path, body, by: caller.name, holder }).await;
+        let call = Call { method, path: path.clone(), body, by: caller.name.clone(), holder };
+        match right {
+            _ if words.starts_with(&["sign-ins"]) => Box::pin(self.change_sign_in(caller, call)).await,
+            Some(Right::Command(_)) => Box::pin(self.pass_command(&head, caller, call, work)).await,
+            _ => work(call).await,
         }
-        let body = receive(&words, body).await?;
-        let proposal = Box::pin(self.proposal(&caller, (method.as_str(), &words), &body)).await?;
-        let asked = Asked::read(&head, &words, &body);
+    }
+
+    /// Runs `work` on a command, unless it lacks an approval.
+    async fn pass_command<F>(
+        self: Arc<Guard>,
+        head: &Parts,
+        caller: Caller,
+        mut call: Call,
+        work: impl FnOnce(Call) -> F + Send + 'static,
+    ) -> Result<Response>
+    where
+        F: Future<Output = Result<Response>> + Send + 'static,
+    {
+        let words = words(head.uri.path());
+        let body = receive(&words, std::mem::take(&mut call.body)).await?;
+        if let ["approvals", id] = words[..] {
+            Box::pin(self.check_presence(&caller, id, &body)).await?;
+        }
+        let proposal = Box::pin(self.proposal(&caller, (head.method.as_str(), &words), &body)).await?;
+        let asked = Asked::read(head, &words, &body);
         if let Some(Proposal::Agenda(request)) = proposal.as_ref().filter(|_| asked.dry_run) {
-            let judge = self.judge(&caller, holder.as_ref());
+            let judge = self.judge(&caller, call.holder.as_ref());
             return Ok(Json(Box::pin(judge.unapproved(request)).await?.is_empty()).into_response());
         }
         // Keys must not reach the journal.
         let recorded = if words.ends_with(&["node-keys"]) { Bytes::new() } else { body.clone() };
-        let call = Call { method, path, body: Body::from(body), by: caller.name.clone(), holder };
+        call.body = Body::from(body);
         if asked.dry_run {
             return work(call).await;
         }
@@ -274,78 +319,6 @@ impl Guard {
             caller.check(Treasurer).map_err(|denied| proposal.explain(denied))?;
         }
         Ok(proposal.filter(|_| self.takes_two))
-    }
-
-    /// Turns the identity that a caller proves into a name and a role: by a token of one's own, by a
-    /// certificate, or by the cluster's token. Every way to prove one belongs here.
-    async fn identify(&self, head: &Parts) -> Result<Caller> {
-        if self.has_treasury_certificate(head) {
-            return Ok(Caller::treasury(Operator, head));
-        }
-        let from: Source = head.extensions.get().copied().unwrap_or_default();
-        let certified = match head.extensions.get::<Arc<PeerIdentity>>().map(|identity| &identity.subject) {
-            Some(Subject::Person { name, role }) => Some((name.clone(), *role)),
-            // The office reads for its visitors. A control node can read all records anyway.
-            Some(Subject::Node { node, roles, .. })
-                if self.token.is_some() && head.method.is_safe() && roles.contains(&NodeRole::Control) =>
-            {
-                return Ok(Caller::new(node.to_string(), Viewer, head));
-            }
-            // Whoever has broken into a machine has the cluster's token, too.
-            Some(Subject::Node { node, .. }) if self.token.is_some() => {
-                let message =
-                    format!("node {node} may not run operators' commands: use your own certificate");
-                return Err(OpError::new(ErrorKind::Denied, message));
-            }
-            _ => None,
-        };
-        let given = head.headers.get("authorization").and_then(|value| value.to_str().ok());
-        // Digests are compared, so that the time taken says nothing about the token.
-        let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
-        if given.is_some() {
-            self.check_not_held_up(from)?;
-        }
-        let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
-        let found = match (&self.token, given) {
-            (None, _) => certified.or_else(|| unnamed(ANYBODY)),
-            (Some(_), None) => certified,
-            (Some(own), Some(given)) if given == Digest::of(own.as_bytes()) => {
-                certified.or_else(|| unnamed(ADMIN))
-            }
-            (Some(own), Some(given)) if given == Digest::of(viewer_token(own).as_bytes()) => {
-                certified.or_else(|| Some((ADMIN.to_owned(), PersonRole::Viewer)))
-            }
-            (Some(_), Some(given)) => {
-                let people = self.people(Some(given)).await?;
-                let now = self.clock.now();
-                let mut known = people.iter().map(|(name, person)| (name, &person.record));
-                let found = known.find(|(_, person)| person.token == given && now < person.expires_ms);
-                if let Some((name, person)) = found {
-                    return Ok(Caller { is_personal: true, ..Caller::new(name.clone(), person.role, head) });
-                }
-                None
-            }
-        };
-        let Some((name, role)) = found else {
-            if let Some(given) = given {
-                self.count_guess(given, from);
-            }
-            let message = "the token is missing, unknown or expired: set HONGBAO_TOKEN_FILE to the file with yours, or \
-                           unset it if no treasurer has added you yet";
-            return Err(OpError::new(ErrorKind::Denied, message));
-        };
-        // Every node has the cluster's token, and the holder of the CA's key can issue any certificate. So
-        // both can appoint treasurers, but count only as operators once there are two.
-        let mut caller = Caller::new(name, role, head);
-        if role == Treasurer && self.takes_two {
-            // Reads take no treasurer, and need not wait for KvSvr.
-            let people = if head.method.is_safe() { None } else { self.people(None).await.ok() };
-            caller.may_be_treasurer = people.is_none() && !head.method.is_safe();
-            if people.is_none_or(|people| people::treasurers(&people) >= 2) {
-                caller.role = Operator;
-            }
-        }
-        Ok(caller)
     }
 
     fn judge<'j>(&'j self, caller: &'j Caller, holder: Option<&'j Subject>) -> Judge<'j> {
@@ -383,7 +356,12 @@ impl Guard {
             call.body = Body::from(request);
         }
         let Some(deed) = deed else { return Ok(None) };
-        let permit = Box::pin(judge.permit(&proposal, &deed, reason)).await?;
+        let permit = match Box::pin(judge.permit(&proposal, &deed, reason)).await {
+            Err(refusal) if Box::pin(self.approve_as_instructed(caller, &proposal, &refusal)).await? => {
+                Box::pin(judge.permit(&proposal, &deed, reason)).await?
+            }
+            permit => permit?,
+        };
         Ok(Some((permit, deed.end)))
     }
 

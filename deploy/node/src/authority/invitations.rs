@@ -25,8 +25,8 @@ use world::UnixMs;
 use world::subject::PersonRole::Treasurer;
 
 use crate::approvals::{self, Deed, DeedEnd, RequestContext};
-use crate::authority::details;
 use crate::authority::people::{self, People, UNKNOWN_REVISION};
+use crate::authority::{details, passkeys};
 use crate::span::DAY_MS;
 
 const VALID_DAYS: u64 = 3;
@@ -188,7 +188,8 @@ pub(crate) async fn accept(
     }
     record.check(&people, token, now)?;
     let record = Record { token: Some(token), ..record };
-    if !records::compare_and_set(kv, &key(&name), Some(revision), &record, Vec::new()).await? {
+    let passkey = Vec::from_iter(passkeys::enrolment(request)?);
+    if !records::compare_and_set(kv, &key(&name), Some(revision), &record, passkey).await? {
         return Err(used(&record.invitation));
     }
     journal::note([format!("invited by {invited_by}; check code {}", accepted.check_code)]);

@@ -10,8 +10,11 @@ use access::records;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::hold::{HoldRequest, HoldStep, USERS_PER_REQUEST, check_build, check_reason};
 use admin::security::journal;
+use admin::security::people::{PEOPLE_PREFIX, Person};
+use admin::security::sign_in::ReviewRequest;
 use data_encoding::HEXLOWER;
 use kvsvr::api::Kv;
+use payment::cash::{CashBook, Way};
 use payment::payout::command::PurseCommand;
 use payment::payout::held_ids::{self, HeldIds};
 use payment::payout::id::PurseId;
@@ -20,6 +23,7 @@ use payment::payout::store;
 use ticket::control::FORMAT;
 use ticket::id::BuildId;
 use ticket::user::Login;
+use world::subject::PersonRole;
 use world::{Clock, UnixMs};
 
 use crate::context::{AdminContext, parse_json};
@@ -34,6 +38,42 @@ pub(crate) async fn hold(admin: &AdminContext, build: BuildId, body: &[u8]) -> R
 
 pub(crate) async fn lift(admin: &AdminContext, build: BuildId, body: &[u8]) -> Result<()> {
     Box::pin(take(admin, build, HoldStep::Lift, parse_json(body)?)).await
+}
+
+/// Holds or frees one user for the office. Support can do both, although it ranks below roles that cannot.
+pub(crate) async fn review(admin: &AdminContext, build: BuildId, body: &[u8], by: &str) -> Result<()> {
+    let ReviewRequest { user, is_held, reason } = parse_json(body)?;
+    let kv = &*admin.kv;
+    let person = records::get::<Person>(kv, &format!("{PEOPLE_PREFIX}{by}")).await?;
+    let role = person.map(|person| person.record.role);
+    let has_lasting_hold = payment::payout::lasting::users(&payment::payout::lasting::read_all(kv).await?)
+        .any(|held| held == user);
+    check_reviewer(role, is_held, has_lasting_hold)?;
+    if admin.cluster.backup.is_none() {
+        let message = "without a backup store, a restore would lose this hold: use `hongbao payout hold`";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    let configured = Way::of(admin.cluster.payout.as_ref().map(|settings| settings.backend));
+    if CashBook::read(kv, build).await?.way().unwrap_or(configured) == Way::ByHand {
+        let message = "finance pays this event's winners by hand, so a hold would stop nothing: tell finance";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    let at_ms = admin.clock.now();
+    let request = HoldRequest { reason, at_ms, users: vec![user], lasting: false, purses: Vec::new() };
+    let step = if is_held { HoldStep::Hold } else { HoldStep::Lift };
+    Box::pin(take(admin, build, step, request)).await
+}
+
+fn check_reviewer(role: Option<PersonRole>, is_held: bool, has_lasting_hold: bool) -> Result<()> {
+    let why = match role {
+        Some(PersonRole::Treasurer) => return Ok(()),
+        Some(PersonRole::Support | PersonRole::Operator) if is_held => return Ok(()),
+        Some(PersonRole::Support) if !has_lasting_hold => return Ok(()),
+        Some(PersonRole::Support) => "this user is held in every event, and only a treasurer can free him",
+        _ if is_held => "only support, operators and treasurers hold users",
+        _ => "only support and treasurers free users",
+    };
+    Err(OpError::new(ErrorKind::Denied, why))
 }
 
 async fn take(admin: &AdminContext, build: BuildId, step: HoldStep, request: HoldRequest) -> Result<()> {
@@ -120,6 +160,18 @@ mod tests {
     use super::*;
 
     const BUILD: BuildId = BuildId([1; 16]);
+
+    #[test]
+    fn support_holds_and_frees_although_a_viewer_cannot() {
+        use PersonRole::{Operator, Support, Treasurer, Viewer};
+        let may = |is_held, is_lasting| {
+            [Support, Viewer, Operator, Treasurer]
+                .map(|role| check_reviewer(Some(role), is_held, is_lasting).is_ok())
+        };
+        assert_eq!(may(true, false), [true, false, true, true]);
+        assert_eq!(may(false, false), [true, false, false, true]);
+        assert_eq!(may(false, true), [false, false, false, true]);
+    }
 
     #[test]
     fn a_hold_that_could_not_be_stored_shown_or_lifted_is_refused() {

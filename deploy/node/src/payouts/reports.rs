@@ -61,6 +61,15 @@ pub(crate) async fn purse(kv: &dyn Kv, build: BuildId, encoded: &str) -> Result<
     Ok(purse)
 }
 
+/// Finds the user whom an order pays, by its id in either form. `None` if no purse has that id.
+pub(crate) async fn payee(kv: &dyn Kv, id: &str) -> Result<Option<Login>> {
+    let builds = mandates(kv).await?;
+    let short = builds.iter().filter_map(|mandate| OrderId::from_short(id, mandate.terms().build));
+    let purses: Vec<_> = short.chain(id.to_ascii_lowercase().parse().ok()).map(|order| order.purse).collect();
+    let found = store::purses(kv, &purses).await.map_err(store_error)?;
+    Ok(found.into_iter().flatten().next().map(|purse| purse.release.login))
+}
+
 /// Reads the hold of the user with this percent-encoded id.
 pub(crate) async fn hold(kv: &dyn Kv, build: BuildId, encoded: &str) -> Result<Option<Hold>> {
     store::hold(kv, build, &login(encoded)?).await.map_err(store_error)

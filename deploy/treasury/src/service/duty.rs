@@ -103,12 +103,14 @@ impl Shared {
                 never = shared.keep_warm() => match never {},
             }
             tracing::info!("this treasury has the lease, and saves the backups");
+            shared.has_lease.send_replace(true);
             // On tasks of their own, so that a large snapshot delays no payment.
             let mut tasks = JoinSet::new();
             tasks.spawn(Arc::clone(shared).keep_controls());
             tasks.spawn(Arc::clone(shared).keep_saving());
             let _ = duty.wait_for(|duty| !duty.has_lease).await;
             drop(tasks);
+            shared.has_lease.send_replace(false);
             shared.problems.clear(LOGGING);
             shared.problems.clear(SAVING);
         }

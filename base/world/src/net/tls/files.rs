@@ -43,7 +43,12 @@ impl Files {
     pub fn read(disk: &dyn Disk, folder: &Path, name: &str) -> Files {
         let own = format!("{name}.crt");
         let key = format!("{name}.key");
-        Files(["ca.crt", &own, &key, "edge.crt", "edge.key", "office.crt", "office.key"].map(|name| {
+        let own_office = format!("{name}-office");
+        let has_own_office = disk.exists(&folder.join(format!("{own_office}.crt")));
+        let office = if has_own_office { own_office.as_str() } else { "office" };
+        let office_key = format!("{office}.key");
+        let office = format!("{office}.crt");
+        Files(["ca.crt", &own, &key, "edge.crt", "edge.key", &office, &office_key].map(|name| {
             let path = folder.join(name);
             let bytes = disk.read(&path);
             File { path, bytes }

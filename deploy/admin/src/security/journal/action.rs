@@ -36,6 +36,12 @@ pub(super) fn describe(call: &str, request: &str) -> String {
         ("POST", ["invitations"]) if request["days"] == 0 => "cancel an invitation".to_owned(),
         ("POST", ["invitations"]) => "invite a person".to_owned(),
         ("POST", ["invitations", "accept"]) => "accept an invitation".to_owned(),
+        ("POST", ["sign-ins"]) if request["instruction"].is_object() => "instruct the treasury".to_owned(),
+        ("POST", ["sign-ins"]) => "sign in".to_owned(),
+        ("POST", ["sign-ins", "end"]) => "sign out".to_owned(),
+        ("POST", ["disclosures"]) => disclosure(&request),
+        ("POST", ["builds", _, "review"]) if request["is_held"] == true => "hold a user".to_owned(),
+        ("POST", ["builds", _, "review"]) => "free a user".to_owned(),
         ("PUT", ["builds", _, "node-keys"]) => "send a build's keys".to_owned(),
         ("PUT", ["people"]) => person(&request),
         ("POST", ["people", "recovery"]) => appointment(&request),
@@ -75,6 +81,13 @@ pub(super) fn sponsor(request: &str) -> Option<String> {
         return None;
     };
     rules.keys().find_map(|key| sponsor_of(key)).map(str::to_owned)
+}
+
+fn disclosure(request: &Value) -> String {
+    match request["download"].as_str() {
+        Some(file) => format!("download {file}"),
+        None => "look a user up".to_owned(),
+    }
 }
 
 fn event_step(step: &Value) -> String {

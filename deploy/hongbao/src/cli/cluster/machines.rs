@@ -1,6 +1,6 @@
 //! The options of `cluster init` that describe the nodes: their hosts, ports and groups, and the office.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -107,7 +107,7 @@ impl OfficeArgs {
                 "--port names the office, which is off; add --office",
             ));
         }
-        let mut office = Office { url: self.office_url.clone(), ports: BTreeMap::new() };
+        let mut office = Office { url: self.office_url.clone(), ..Office::default() };
         for (at, machine) in machines.iter().enumerate() {
             if machine.roles.as_ref().is_none_or(|roles| roles.contains(&NodeRole::Control)) {
                 office.ports.insert(machine.id, ports.of(machines, at)?.office);

@@ -6,6 +6,7 @@ use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
 use admin::api::history::EventDetails;
+use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::lifecycle::finish::{FinishOptions, FinishOutcome, FinishPlan, PATIENCE};
@@ -44,7 +45,7 @@ use crate::cli::money::statement::SponsorStatement;
 const WINNERS: &str = "winners.xlsx";
 const STATEMENTS: &str = "statements";
 const LEDGER: &str = "ledger.csv";
-const REPORT: &str = "report.json";
+pub(crate) const REPORT: &str = "report.json";
 /// The note that lies beside provisional files.
 const PROVISIONAL: &str = "PROVISIONAL.txt";
 
@@ -134,7 +135,7 @@ pub(super) async fn run(args: &FinishArgs, format: Format) -> Result<()> {
         FinishOutcome::Archived { mut report, archive } => {
             eprintln!("==> writing finance's files");
             args.write_report(procedure, &mut report).await?;
-            let taxes = Box::pin(export(procedure, out)).await?;
+            let taxes = Box::pin(export(procedure.connected, procedure.build, out)).await?;
             args.remove_provisional_note()?;
             Box::pin(args.conclude(procedure, &plan, &archive, &taxes, shown, format)).await
         }
@@ -219,14 +220,18 @@ fn stopped(objection: Objection) -> OpError {
 }
 
 /// Writes finance's files, and returns the tax of each month.
-async fn export(procedure: Procedure<'_>, out: &Path) -> Result<Vec<tax::Exported>> {
-    let source = Origin::of_cluster(procedure.connected, procedure.build.clone()).await?;
+pub(crate) async fn export(
+    connected: &Connected,
+    build: &BuildDir,
+    out: &Path,
+) -> Result<Vec<tax::Exported>> {
+    let source = Origin::of_cluster(connected, build.clone()).await?;
     let file = out.join(WINNERS);
     winners::export(&source, &file, FileKind::of(&file).map_err(failure)?).await.map_err(failure)?;
     let views = access::exposures::totals(&*source.kv, source.manifest.build).await?;
-    write_statements(&source, procedure.build, &views, &out.join(STATEMENTS), None).await?;
+    write_statements(&source, build, &views, &out.join(STATEMENTS), None).await?;
     let file = out.join(LEDGER);
-    write_ledger(&source, procedure.build, &file, LedgerKind::of(&file).map_err(failure)?, false).await?;
+    write_ledger(&source, build, &file, LedgerKind::of(&file).map_err(failure)?, false).await?;
     let mut taxes = Vec::new();
     let Some(rate) = source.manifest.tax_rate() else { return Ok(taxes) };
     for month in tax::months(&source).await.map_err(failure)? {
@@ -285,7 +290,7 @@ impl FinishArgs {
             .context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
         let mut report = procedure.money.reconcile(procedure.connected).await?;
         self.write_report(procedure, &mut report).await?;
-        export(procedure, &self.out).await?;
+        export(procedure.connected, procedure.build, &self.out).await?;
         Ok(true)
     }
 

@@ -153,7 +153,8 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     shown["next"] = json!(shell::hint::advise(finish, Some(&args.build)));
     let safety = Box::pin(secure(&connected, &build, args.follow)).await;
     let launched = format!("{}\n{safety}\nAfter the last slot: {next}", show_event(&outcome.report));
-    if !args.follow {
+    // The treasury follows by itself.
+    if !args.follow || shell::clerk::is_treasurys() {
         return print(format, &shown, |_| launched);
     }
     eprintln!("{launched}");

@@ -37,13 +37,14 @@ fn write(file: &Path) -> Result<Digest> {
 
 /// Accepts an invitation. The token of an earlier attempt is used again, because the cluster may have taken it.
 pub(super) async fn accept(file: &Path, link: &str, connected: &Connected, format: Format) -> Result<()> {
-    let code = link.trim().rsplit("#invite=").next().unwrap_or_default().to_owned();
+    let fragment = link.trim().rsplit("#invite=").next().unwrap_or_default();
+    let code = fragment.split('&').next().unwrap_or_default().to_owned();
     let token = if RealDisk.exists(file) {
         Digest::of(read_secret(&RealDisk, file)?.as_bytes())
     } else {
         write(file)?
     };
-    let body = json_body(&AcceptRequest { code, token })?;
+    let body = json_body(&AcceptRequest { code, token, passkey: None })?;
     let answer = connected.call_any(|_| false, Method::POST, "/v1/invitations/accept", body).await;
     let accepted: Accepted = answer.map_err(|error: OpError| error.if_unknown("repeat the command"))?;
     print(format, &accepted, |Accepted { name, role, check_code, approval }| {

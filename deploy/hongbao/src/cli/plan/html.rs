@@ -40,6 +40,16 @@ pub(super) fn run_preview(dir: &Path) -> Result<()> {
     print_text(&users_page(&plan::overview(&RealDisk, dir).map_err(verified)?))
 }
 
+/// Renders the pages that the treasury's office shows of an uploaded plan.
+pub(crate) fn previews(overview: &Overview) -> Result<Vec<(&'static str, String)>> {
+    Ok(vec![
+        ("charts.en.html", page(overview, None, Language::English)?),
+        ("charts.zh.html", page(overview, None, Language::Chinese)?),
+        ("terms.html", terms::Published::of(overview, None).to_html()?),
+        ("page.html", users_page(overview)),
+    ])
+}
+
 fn users_page(overview: &Overview) -> String {
     access::edge::preview(&overview.manifest.roster(), &overview.name, &overview.manifest.timezone)
 }

@@ -27,7 +27,7 @@ impl Guard {
     pub(super) async fn serve_recovery(self: Arc<Guard>, head: &Parts, mut call: Call) -> Result<Response> {
         let no_key =
             "this node's cluster.toml has no recovery_public_key in [backup]: set it, and restart the node";
-        let verifier = self.recovery.as_ref().context(ErrorKind::Denied, no_key)?;
+        let verifier = self.proofs.recovery.as_ref().context(ErrorKind::Denied, no_key)?;
         let body = receive(&[], std::mem::take(&mut call.body)).await?;
         let signed: SignedAppointment = parse_json(&body)?;
         let now = self.clock.now();

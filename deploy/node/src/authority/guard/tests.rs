@@ -58,7 +58,7 @@ impl Scene {
             2,
             Builds::worth(worth),
             mandates(&kv),
-            None,
+            Proofs::default(),
         );
         Scene { kv, clock, guard }
     }

@@ -33,7 +33,8 @@ async fn invited(treasurers: &[&str], inviter: &str, role: PersonRole) -> LocalK
 }
 
 async fn accept_with(kv: &LocalKv, token: &str) -> Result<Option<String>, ErrorKind> {
-    let request = AcceptRequest { code: "code".to_owned(), token: Digest::of(token.as_bytes()) };
+    let request =
+        AcceptRequest { code: "code".to_owned(), token: Digest::of(token.as_bytes()), passkey: None };
     accept(kv, &request, true, NOW).await.map(|accepted| accepted.approval).map_err(|error| error.kind)
 }
 

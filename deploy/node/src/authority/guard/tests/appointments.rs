@@ -18,7 +18,7 @@ impl Scene {
         let key = recovery_key().verifying_key();
         let guard = Arc::get_mut(&mut scene.guard).expect("it has served no call");
         guard.payouts.has_store = true;
-        guard.recovery = Some(RecoveryVerifier { key, cluster: CLUSTER.to_owned() });
+        guard.proofs.recovery = Some(RecoveryVerifier { key, cluster: CLUSTER.to_owned() });
         scene
     }
 

@@ -113,7 +113,7 @@ impl Office {
             2,
             Builds { worth, manifest: Box::new(move |edition| Ok(manifest(edition))) },
             mandates(&kv),
-            None,
+            Proofs::default(),
         );
         let office = Office { kv, clock, guard, plans };
         office.install(BUILD, state).await;

@@ -37,7 +37,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(3);
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Audience {
+pub(crate) struct Audience {
     /// Packets that the plan has for each slot.
     planned: BTreeMap<SlotNo, u64>,
     pages: Vec<PageFigures>,
@@ -77,19 +77,21 @@ struct Counted {
 }
 
 /// The last count of each build that was asked for.
-#[derive(Default)]
-pub(super) struct Audiences {
+pub(crate) struct Audiences {
+    /// The cluster's token, from which that for reading other nodes is derived.
+    token: Option<String>,
     counted: Mutex<BTreeMap<BuildId, Counted>>,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Audiences {
-    pub async fn read(
-        self: &Arc<Self>,
-        admin: &Arc<AdminContext>,
-        reader: Connected,
-        build: BuildId,
-    ) -> Result<Audience> {
+    pub fn new(token: Option<String>) -> Audiences {
+        Audiences { token, counted: Mutex::default(), turn: Arc::default() }
+    }
+
+    /// Returns the figures of an event for marketing. `NotFound` if the cluster has no record of it.
+    pub async fn read(self: &Arc<Self>, admin: &Arc<AdminContext>, build: BuildId) -> Result<Audience> {
+        let reader = admin.reader(self.token.as_deref());
         let event = payment::events::event_of(&*admin.kv, build).await?;
         let event = event.context(ErrorKind::NotFound, "the cluster keeps no record of this event")?;
         let roster = admin.roster(event.edition())?;
