@@ -8,6 +8,8 @@
 //!
 //! Not here: the texts (`sign_in.rs`), and the cryptography (`webauthn-rs`).
 
+pub mod testing;
+
 use data_encoding::BASE64URL_NOPAD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -110,4 +112,45 @@ fn with_challenge<T: DeserializeOwned>(state: &impl Serialize, ceremony: &str, t
     let mut state = json!(state);
     state[ceremony]["challenge"] = challenge(text).into();
     serde_json::from_value(state).context(ErrorKind::Other, "setting a passkey's challenge")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::testing::SoftKey;
+    use super::*;
+
+    const OFFICE: &str = "https://finance.example:7009/";
+
+    fn check(change: impl Fn(&mut SoftKey), verified: &str) -> Result<(), ErrorKind> {
+        let party = RelyingParty::at(OFFICE).expect("an office");
+        let (mut key, passkey) = SoftKey::registered(&party, OFFICE);
+        change(&mut key);
+        let signed = key.confirm(&party, "ada", "pay 5 yuan");
+        party.verify(&passkey, verified, &signed.assertion).map_err(|error| error.kind)
+    }
+
+    #[test]
+    fn a_signature_counts_for_its_text_and_no_other() {
+        assert_eq!(check(|_| {}, "pay 5 yuan"), Ok(()));
+        assert_eq!(check(|_| {}, "pay 6 yuan"), Err(ErrorKind::Denied));
+    }
+
+    #[test]
+    fn a_page_at_another_port_of_the_host_gets_no_signature_that_counts() {
+        let of_node = |key: &mut SoftKey| key.origin = "https://finance.example:7007".to_owned();
+        assert_eq!(check(of_node, "pay 5 yuan"), Err(ErrorKind::Denied));
+    }
+
+    #[test]
+    fn a_touch_without_a_pin_or_a_fingerprint_does_not_count() {
+        assert_eq!(check(|key| key.verifies_user = false, "pay 5 yuan"), Err(ErrorKind::Denied));
+    }
+
+    #[test]
+    fn a_stored_passkey_is_read_by_every_later_version() {
+        let party = RelyingParty::at(OFFICE).expect("an office");
+        let sample: Value = serde_json::from_str(include_str!("passkeys/sample.json")).expect("JSON");
+        let passkey = serde_json::from_value(sample["passkey"].clone()).expect("a passkey");
+        party.verify(&passkey, "pay 5 yuan", &sample["assertion"]).expect("its signature");
+    }
 }

@@ -96,7 +96,8 @@ impl Guard {
         let people = people::all(&*self.kv).await?;
         let person = sign_in.holder(&people, now).ok_or_else(|| denied("the token was revoked"))?;
         // The first attempt has the entry.
-        if sign_ins::read(&*self.kv, secret).await?.is_some() {
+        if let Some(earlier) = sign_ins::read(&*self.kv, secret).await? {
+            earlier.holder(&people, now).ok_or_else(|| denied("this sign-in has ended: sign in again"))?;
             return Ok(Json(true).into_response());
         }
         let caller = Caller::new(sign_in.person.name.clone(), person.role, head);

@@ -5,6 +5,7 @@ mod deeds;
 
 use access::records;
 use admin::api::Stake;
+use admin::connection::viewer_token;
 use admin::security::journal::{Act, acts, check, note};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
@@ -14,12 +15,14 @@ use ticket::control::{EVENT_KEY, EventState};
 use ticket::money::Fen;
 use world::UnixMs;
 use world::clock::ManualClock;
+use world::net::PeerIdentity;
 use world::subject::NodeRole;
 
 use super::tokens::KNOWN_FOR;
 use super::*;
 use crate::authority::deeds::Worth;
 use crate::authority::invitations;
+use crate::authority::people::ADMIN;
 use crate::context::parse_json;
 use crate::payouts::testing::mandates;
 

@@ -127,10 +127,11 @@ mod tests {
     }
 
     #[test]
-    fn the_store_logs_people_and_delays_under_their_real_keys() {
+    fn the_store_logs_people_passkeys_and_delays_under_their_real_keys() {
         let delay_key = delay::key(event(EventState::Open, None).build);
         for key in [PEOPLE_PREFIX, &delay_key] {
             assert!(REPLACED.iter().any(|prefix| key.starts_with(prefix)), "{key}");
         }
+        assert!(ADDED.contains(&admin::security::passkeys::PASSKEY_PREFIX));
     }
 }

@@ -30,10 +30,12 @@ use ticket::sessions::SessionRecord;
 use ticket::sign::SigningKey;
 use world::UnixMs;
 use world::clock::ManualClock;
+use world::net::PeerIdentity;
 
 use super::super::*;
 use crate::approvals::tests::id_in;
 use crate::authority::deeds::{self, Worth};
+use crate::authority::people::ADMIN;
 use crate::context::parse_json;
 use crate::event::record;
 use crate::event::steer::tests::{event, roster};

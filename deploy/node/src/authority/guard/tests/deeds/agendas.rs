@@ -1,6 +1,7 @@
 //! One approval for several steps: what it covers, for whom, and for how long.
 
 mod following;
+mod sign_ins;
 
 use admin::money::payout::PayoutStep;
 use admin::security::details::FigureName;

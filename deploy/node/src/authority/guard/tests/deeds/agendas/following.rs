@@ -36,7 +36,7 @@ fn check_beyond_treasury(answer: Result<Bytes>) {
 }
 
 impl Office {
-    fn with_store(mut self) -> Office {
+    pub(super) fn with_store(mut self) -> Office {
         Arc::get_mut(&mut self.guard).expect("no call is running").payouts.has_store = true;
         self
     }
@@ -48,7 +48,7 @@ impl Office {
     }
 
     /// Sends a request with a treasurer's certificate and a token, and returns the guard's own answer.
-    async fn send_as(
+    pub(super) async fn send_as(
         &self,
         certified: Option<&str>,
         token: Option<&str>,
