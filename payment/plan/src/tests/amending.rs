@@ -81,6 +81,8 @@ impl Evening {
             jobs: 1,
             seed: Some(Seed::from_number(self.runs)),
         };
+        let sketch = crate::sketch_amendment(&options);
+        assert!(!options.out.exists());
         let clock = SystemClock::new();
         let amended = crate::amend(&options, Watch { clock: &clock, progress: &|_| (), stop: &|| false });
         assert_eq!(options.out.exists(), amended.is_ok());
@@ -88,6 +90,8 @@ impl Evening {
         verify(&options.out, true).unwrap_or_else(|error| panic!("{error}"));
         self.manifest = load_manifest(&RealDisk, &options.out).unwrap();
         self.dir = options.out;
+        let sums = |manifest: &Manifest| (manifest.count, manifest.amount_fen, manifest.budget_digest);
+        assert_eq!(sums(&sketch.unwrap().after), sums(&self.manifest));
         Ok(summary)
     }
 

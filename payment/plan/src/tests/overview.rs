@@ -33,6 +33,18 @@ fn every_breakdown_adds_up_to_the_budget() {
 }
 
 #[test]
+fn a_sketch_has_the_sums_and_the_inputs_of_the_build() {
+    let (built, overview) = built();
+    let inputs = TempInputs::new();
+    let plan = crate::inputs::load(&RealDisk, &inputs.path("budget.csv"), &inputs.path("script.toml"));
+    let sketch = crate::sketch(plan.expect("a plan"), "A").expect("a sketch");
+    assert_eq!(sketch.planned, overview.planned);
+    assert_eq!(sketch.manifest.batches, built.manifest.batches);
+    let digests = |manifest: &Manifest| (manifest.budget_digest, manifest.script_digest);
+    assert_eq!(digests(&sketch.manifest), digests(&built.manifest));
+}
+
+#[test]
 fn sponsors_come_with_all_their_batches_and_the_largest_first() {
     let (_built, overview) = built();
     let sponsors = overview.sponsors.iter().map(|it| (it.name.as_str(), it.planned.total().amount_fen.get()));
