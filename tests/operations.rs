@@ -2,6 +2,7 @@
 
 mod closed_pipes;
 mod console;
+mod desk;
 mod doctor;
 mod drill_advice;
 mod dry_runs;

@@ -161,6 +161,8 @@ const PURE: &[&str] = &[
     "payment/plan/src/amend/assemble.rs",
     "payment/plan/src/amend/rest.rs",
     "deploy/node/src/event/amend/switch",
+    "deploy/node/src/authority/instructed.rs",
+    "deploy/desk/src/wish.rs",
     "payment/src/open/decide",
     "payment/src/payout/payer/schedule.rs",
     "payment/src/payout/payer/decide",
