@@ -34,7 +34,7 @@ pub use self::groups::{
 };
 pub use self::install::{INSTALLATION_FORMAT, Install, Kubernetes, SITE};
 pub use self::node::{Node, all_roles};
-pub use self::office::{OFFICE, Office, TREASURY_OFFICE, TreasuryOffice, WEBHOOK_FILE};
+pub use self::office::{OFFICE, Office, TREASURY_OFFICE, TreasuryOffice, WEBHOOK_FILE, WEBHOOK_LABEL};
 pub use self::raft::Raft;
 pub use self::storage::STORAGE_NODES_MAX;
 use crate::error::{Context, ErrorKind, OpError, Result};

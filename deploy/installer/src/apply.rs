@@ -110,6 +110,7 @@ impl<'a> Apply<'a> {
         let lock = lock(dir)?;
         let mut wanted = Wanted::load(dir)?;
         check_description(dir, &wanted.cluster)?;
+        dir.check_treasury_office(&wanted.cluster)?;
         let mut platform: Box<dyn Platform> = match wanted.cluster.kubernetes() {
             Some(kubernetes) => Box::new(Pods::new(&wanted.cluster, kubernetes, options.timeout)),
             None => Box::new(Machines::new(&wanted.cluster)),

@@ -32,7 +32,12 @@ pub fn settings_digest(cluster: &Cluster, id: NodeId) -> Digest {
     let office = own.nodes.first().and_then(|node| cluster.office_of(node));
     let office_url = cluster.office.as_ref().and_then(|office| office.url.as_ref());
     let balancers: Vec<_> = cluster.install.iter().flat_map(|install| &install.balancer_addresses).collect();
-    Digest::of(&encode(&(own.digest(), office, office_url, balancers)))
+    // Nodes verify passkeys by the treasury's address, and never call its port.
+    let passkeys = cluster.office.as_ref().and_then(|office| {
+        let treasury = cluster.treasury_office()?;
+        Some((treasury.url, office.approvals_need_passkey))
+    });
+    Digest::of(&encode(&(own.digest(), office, office_url, balancers, passkeys)))
 }
 
 impl<'a> Wanted<'a> {
@@ -103,4 +108,62 @@ impl<'a> Wanted<'a> {
 fn digest_of<'f>(text: &str, files: impl IntoIterator<Item = &'f PathBuf>) -> Digest {
     let contents = files.into_iter().map(|file| Digest::of(&RealDisk.read(file).unwrap_or_default()));
     Digest::of(&encode(&(text, contents.collect::<Vec<Digest>>())))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use shell::cluster_dir::ports::Ports;
+    use shell::cluster_dir::{Purpose, node};
+
+    use super::*;
+
+    const OFFICE: &str = "treasury_url = 'https://finance.example:7009'";
+
+    /// Returns whether a node and the treasury restart, when `[office]` changes from `before` to `after` and these
+    /// files are written.
+    fn restarts(before: &str, after: &str, files: &[&str]) -> [bool; 2] {
+        let folder = tempfile::tempdir().expect("tempdir");
+        let nodes = ["a1", "b1", "c1"].map(|name| node(name.parse().expect("a node"), name, Ports::DEFAULT));
+        let parts = [Part::Node(nodes[0].id), Part::Treasury("vault".to_owned())];
+        let dir = ClusterDir::create(folder.path(), "gala", Vec::from(nodes), 2, None, Purpose::Production);
+        let dir = dir.expect("made");
+        let text = fs::read_to_string(dir.cluster_file()).expect("readable");
+        let read_at_start = |keys: &str| {
+            let text =
+                format!("{text}\n[backup]\nurl = 'file:///mnt/gala'\n[office]\nports.a1 = 7007\n{keys}");
+            fs::write(dir.cluster_file(), text).expect("written");
+            let wanted = Wanted::load(&dir).expect("read");
+            let digests = parts.each_ref().map(|part| wanted.digests(part, "").expect("hashed"));
+            digests.map(|digests| (digests.settings, digests.keys))
+        };
+        let old = read_at_start(before);
+        for file in files {
+            fs::write(dir.path().join(file), "new").expect("written");
+        }
+        let new = read_at_start(after);
+        [old[0] != new[0], old[1] != new[1]]
+    }
+
+    #[test]
+    fn the_settings_of_passkeys_restart_the_nodes_and_the_treasury() {
+        assert_eq!(restarts("", OFFICE, &[]), [true, true]);
+        assert_eq!(restarts(OFFICE, &OFFICE.replace("finance", "vault"), &[]), [true, true]);
+        assert_eq!(restarts(OFFICE, &format!("{OFFICE}\napprovals_need_passkey = true"), &[]), [true, true]);
+    }
+
+    #[test]
+    fn the_port_and_the_files_of_the_treasurys_office_restart_only_the_treasury() {
+        assert_eq!(restarts(OFFICE, OFFICE, &[]), [false, false]);
+        assert_eq!(restarts(OFFICE, &format!("{OFFICE}\ntreasury_port = 8443"), &[]), [false, true]);
+        for file in [
+            "tls/treasury-office.crt",
+            "tls/treasury-office.key",
+            "secrets/resource.key",
+            "secrets/webhook.key",
+        ] {
+            assert_eq!(restarts(OFFICE, OFFICE, &[file]), [false, true], "{file}");
+        }
+    }
 }

@@ -5,7 +5,8 @@
 //!   DIR/secrets/admin.token                 for every node
 //!               history.key                 for nodes that issue packets: it vouches for users' sessions
 //!               session.key                 stays here: it signs users' sessions
-//!               resource.key                stays here: it signs what apps download
+//!               resource.key                it signs what apps download; for the treasury, if it serves the office
+//!               webhook.key                 optional; for that treasury too: the staff's chat
 //!               the files of [payout]       for payers
 //!               backup.key  bucket.key      for the treasury
 //!   DIR/ca/                                 stays here: the CA, which issues certificates
@@ -15,6 +16,7 @@
 //!           office.crt  office.key      optional; for nodes that serve the office
 //!           site.crt  site.key              optional; for the balancers
 //!           treasury.crt  treasury.key      for the treasury
+//!           treasury-office.crt  .key       for the treasury alone, if it serves the office
 //!           person.crt  person.key          stay here: they are the operator's
 //!   DIR/a1/                                 a1's own: secrets of builds; where a1 runs, all its data
 //!   DIR/applied.json                        stays here: what `cluster apply` has installed
@@ -31,6 +33,7 @@
 mod bundle;
 pub mod ports;
 mod restored;
+mod treasury_office;
 
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -50,6 +53,7 @@ use world::{NodeId, rng, wrap};
 
 pub use self::bundle::{NODE_USER, TREASURY_USER};
 use self::ports::Ports;
+pub use self::treasury_office::KeyPair;
 use crate::bundle::CLUSTER_FILE;
 
 pub const SECRETS: &str = "secrets";

@@ -16,6 +16,8 @@ pub const OFFICE: &str = "office";
 pub const TREASURY_OFFICE: &str = "treasury-office";
 /// The file beside `cluster.toml` that has the address of the staff's chat.
 pub const WEBHOOK_FILE: &str = "secrets/webhook.key";
+/// The first word in that file.
+pub const WEBHOOK_LABEL: &str = "hongbao-key-webhook-1";
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
@@ -50,7 +52,28 @@ pub struct TreasuryOffice {
     pub is_local: bool,
 }
 
+impl TreasuryOffice {
+    /// Returns the host name, to which the passkeys are bound.
+    pub fn host(&self) -> String {
+        self.uri().host().unwrap_or_default().to_owned()
+    }
+
+    /// Returns the port that browsers call. It differs from `port` behind a port mapping.
+    pub fn public_port(&self) -> u16 {
+        self.uri().port_u16().unwrap_or(if self.is_local { HTTP_PORT } else { HTTPS_PORT })
+    }
+
+    fn uri(&self) -> http::Uri {
+        self.url.parse().unwrap_or_default()
+    }
+}
+
 impl Office {
+    /// Returns the place that the table gives the treasury's office, also before the cluster has its store.
+    pub fn treasury(&self) -> Option<TreasuryOffice> {
+        self.of_treasury().ok()?
+    }
+
     fn of_treasury(&self) -> Result<Option<TreasuryOffice>, String> {
         let Some(url) = &self.treasury_url else { return Ok(None) };
         let wrong = |why: &str| format!("office.treasury_url = {url:?}: {why}");
@@ -96,7 +119,7 @@ impl Cluster {
     /// Returns the place of the treasury's office, if it serves one. A cluster without a store has no treasury.
     pub fn treasury_office(&self) -> Option<TreasuryOffice> {
         self.backup.as_ref()?;
-        self.office.as_ref()?.of_treasury().ok()?
+        self.office.as_ref()?.treasury()
     }
 
     fn check_treasury_office(&self, office: &Office) -> Result<(), String> {

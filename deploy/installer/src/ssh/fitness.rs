@@ -32,7 +32,10 @@ pub fn listeners(cluster: &Cluster, part: &Part) -> Vec<Listener> {
     let node = match part {
         Part::Node(id) => cluster.node(*id).expect("parts come from the cluster"),
         Part::Balancer(_) => return vec![listener(String::new(), format!("0.0.0.0:{}", balancer::PORT))],
-        Part::Treasury(_) => return Vec::new(),
+        Part::Treasury(_) => {
+            let port = cluster.treasury_office().map(|office| office.port);
+            return Vec::from_iter(port.map(|port| listener(String::new(), format!("0.0.0.0:{port}"))));
+        }
     };
     let stores = cluster.is_storage_node(node.id);
     let addresses = [
@@ -209,6 +212,21 @@ mod tests {
         );
         let swapped = findings_of(&[node("a1")], |facts| facts.nodes_with_data.extend(node("b1").node()));
         assert!(swapped.contains("the data of b1"), "{swapped}");
+    }
+
+    #[test]
+    fn the_treasury_needs_a_port_only_for_its_office() {
+        let ports = |office| {
+            let backup = json!({ "url": "file:///mnt/gala" });
+            let cluster = json!({
+                "name": "gala", "session_public_key": "", "node": [], "backup": backup, "office": office,
+            });
+            let cluster = serde_json::from_value(cluster).expect("a cluster");
+            let found = listeners(&cluster, &Part::Treasury("vault".to_owned()));
+            found.into_iter().map(|listener| listener.local).collect::<Vec<String>>()
+        };
+        assert!(ports(json!({ "ports": {} })).is_empty());
+        assert_eq!(ports(json!({ "ports": {}, "treasury_url": "https://vault:7009" })), ["0.0.0.0:7009"]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no bundle holds a disk that votes, the CA's key, the session key or the recovery key.
 //!
-//! Not here: the data of a restored node (`restored`).
+//! Not here: the data of a restored node (`restored`), and the files of the treasury's office (`treasury_office`).
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -15,7 +15,7 @@ use world::disk::{Disk, RealDisk};
 use world::subject::NodeRole;
 use world::{NodeId, wrap};
 
-use super::{ClusterDir, file_for};
+use super::{ClusterDir, file_for, treasury_office};
 use crate::bundle::{Bundle, is_key_file};
 
 /// The users of the units.
@@ -68,6 +68,7 @@ impl ClusterDir {
 
     /// Returns a node's settings, certificates and keys, without those of builds.
     pub fn node_bundle(&self, cluster: &Cluster, node: &Node) -> Result<Bundle> {
+        treasury_office::check_apart(cluster)?;
         if let Some(settings) = cluster.payout_of(node) {
             // A file that the payer could not use is found here, and not during the event.
             providers::open(settings, &Surroundings::real())
@@ -114,6 +115,7 @@ impl ClusterDir {
         if cluster.backup.is_none() {
             return Ok(None);
         }
+        self.check_treasury_office(&cluster)?;
         let mut files = Vec::new();
         for file in [self.cluster_file()].into_iter().chain(self.treasury_sources(&cluster)) {
             if !file.exists() {
@@ -139,6 +141,7 @@ impl ClusterDir {
         } else {
             files.extend(cluster.admin_token_file.clone());
         }
+        files.extend(self.treasury_office_sources(cluster));
         let stays_inside = |part: &Path| part.components().all(|component| component != Component::ParentDir);
         files.retain(|file| file.strip_prefix(&self.dir).is_ok_and(stays_inside));
         files

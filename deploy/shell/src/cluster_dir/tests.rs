@@ -130,7 +130,7 @@ fn a_node_listens_at_its_address_or_for_a_name_at_all() {
 fn only_nodes_that_serve_the_office_get_its_certificate() {
     let dir = tempfile::tempdir().expect("tempdir");
     let nodes: Vec<Node> = ["a1", "b1", "c1"].map(|name| node(id(name), name, PORTS)).into();
-    let office = Some(Office { url: None, ports: [(id("a1"), PORTS.office)].into() });
+    let office = Some(Office { ports: [(id("a1"), PORTS.office)].into(), ..Office::default() });
     let shape = Shape { office, ..nodes.into() };
     let made = ClusterDir::create(dir.path(), "gala", shape, 2, None, Purpose::Production).expect("made");
     made.install_certificate("office", b"certificate", "key").expect("written");
