@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use admin::backup::BucketKeys;
-use admin::config::{Backup, Cluster, Node, OFFICE, SITE};
+use admin::config::{Backup, Cluster, Node, OFFICE, Office, SITE, TREASURY_OFFICE};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::invitations::new_code;
 use admin::security::people::{check_name, check_not_treasury};
 use payment::payout::settings::{Backend, Settings};
 use providers::Surroundings;
 use providers::wallet::Secrets;
-use shell::cluster_dir::{ClusterDir, Purpose, SECRETS, Shape};
+use shell::cluster_dir::{ClusterDir, KeyPair, Purpose, SECRETS, Shape};
 use ticket::digest::Digest;
 use treasury::directory::write_file;
 use treasury::setup::Setup;
@@ -28,12 +28,6 @@ use crate::balancer;
 
 const WALLET_SECRET: &str = "secrets/wallet.secret";
 
-/// A certificate chain and its key, in PEM.
-pub struct KeyPair {
-    chain: String,
-    key: Zeroizing<String>,
-}
-
 /// The wishes for a new cluster.
 pub struct Description {
     pub shape: Shape,
@@ -42,6 +36,7 @@ pub struct Description {
     pub payout: Option<Settings>,
     pub site_certificate: Option<KeyPair>,
     pub office_certificate: Option<KeyPair>,
+    pub treasury_office_certificate: Option<KeyPair>,
     pub backup: Option<(Backup, Option<BucketKeys>)>,
     /// The names of the first treasurers.
     pub invited: Vec<String>,
@@ -64,22 +59,6 @@ struct PayoutFile {
     content: Zeroizing<Vec<u8>>,
 }
 
-impl KeyPair {
-    /// Reads both files. `Invalid` unless they belong together.
-    pub fn read(chain: &Path, key: &Path) -> Result<KeyPair> {
-        let read = |file: &Path| {
-            world::text::read(&RealDisk, file)
-                .context(ErrorKind::Invalid, format_args!("reading {}", file.display()))
-        };
-        let doing =
-            format!("{} and {} are not a certificate and its key in PEM", chain.display(), key.display());
-        let pair = KeyPair { chain: read(chain)?, key: Zeroizing::new(read(key)?) };
-        world::net::check_key_pair(pair.chain.as_bytes(), pair.key.as_bytes())
-            .context(ErrorKind::Invalid, doing)?;
-        Ok(pair)
-    }
-}
-
 /// Returns the first node of each zone that fits.
 fn first_of_each_zone(nodes: &mut [Node], fits: impl Fn(&Node) -> bool) -> Vec<&mut Node> {
     let mut firsts: BTreeMap<ZoneId, &mut Node> = BTreeMap::new();
@@ -100,6 +79,7 @@ impl Description {
 
     /// Returns the cluster that [`Description::create`] would describe. It writes nothing, and calls no store.
     pub fn try_create(mut self, dir: &Path) -> Result<Cluster> {
+        self.check_treasury_office()?;
         self.place_services()?;
         self.invite()?;
         self.gather_payout_files()?;
@@ -110,6 +90,7 @@ impl Description {
     }
 
     pub async fn create(mut self, dir: &Path) -> Result<Created> {
+        self.check_treasury_office()?;
         self.place_services()?;
         let codes = self.invite()?;
         let (files, wallet_secret) = self.gather_payout_files()?;
@@ -143,8 +124,13 @@ impl Description {
             let path = dir.path().join(path);
             write_file(&path, content, secrets.contains(&path))?;
         }
-        for (name, pair) in [(SITE, self.site_certificate), (OFFICE, self.office_certificate)] {
-            pair.iter().try_for_each(|KeyPair { chain, key }| {
+        let certificates = [
+            (SITE, self.site_certificate),
+            (OFFICE, self.office_certificate),
+            (TREASURY_OFFICE, self.treasury_office_certificate),
+        ];
+        for (name, pair) in certificates {
+            pair.iter().try_for_each(|KeyPair { chain, key, .. }| {
                 dir.install_certificate(name, chain.as_bytes(), key)
             })?;
         }
@@ -153,6 +139,29 @@ impl Description {
         let (store, prepared) = setup.run(SystemClock::new().now()).await?;
         store.check_owner()?;
         Ok(prepared.recovery_key)
+    }
+
+    /// Checks the certificate of the treasury's office, as each bundle will.
+    fn check_treasury_office(&self) -> Result<()> {
+        let office = self.shape.office.as_ref().and_then(Office::treasury);
+        let Some(host) = office.filter(|office| !office.is_local).map(|office| office.host()) else {
+            return Ok(());
+        };
+        let missing = format!(
+            "the treasury's office needs a certificate for {host}, from a CA that the staff's browsers trust: add \
+             --treasury-office-cert and --treasury-office-key"
+        );
+        let own = self.treasury_office_certificate.as_ref().context(ErrorKind::Invalid, missing)?;
+        own.check_serves(&host)?;
+        for of_node in self.site_certificate.iter().chain(&self.office_certificate) {
+            own.check_apart_from(of_node, &host)?;
+        }
+        let has_host = |node: &&Node| node.hosts().iter().any(|name| name.eq_ignore_ascii_case(&host));
+        if let Some(Node { id, .. }) = self.shape.nodes.iter().find(has_host) {
+            let message = format!("{host} is a host of {id}: give the treasury's office a name of its own");
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        }
+        Ok(())
     }
 
     /// Gives each zone a payer and a balancer, if the description calls for them.

@@ -12,6 +12,25 @@ const CERTIFICATE: &str = "openssl req -x509 -noenc -newkey ec -pkeyopt ec_param
 const SERVICES: &str = "--wallet-url https://wallet.example.org/payouts --login-issuer https://login.example.org \
                         --login-keys site.crt --site-cert site.crt --site-key site.key --backup \"$PWD/store\" \
                         --treasury vault --invite ada --invite 王芳 --invite cy";
+const TREASURY_OFFICE: &str = "--treasury-office-url https://vault.example.org:7009 --treasury-office-cert vault.crt \
+                               --treasury-office-key vault.key";
+
+/// Writes `NAME.crt` and `NAME.key` for a host.
+fn issue(operator: &Operator, name: &str, host: &str) {
+    let line = format!(
+        "openssl req -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN={name} \
+         -addext 'subjectAltName=DNS:{host}' -keyout {name}.key -out {name}.crt"
+    );
+    operator.types(&line).expect(0);
+}
+
+/// Returns an operator who has the certificates for phones and for the treasury's office.
+fn with_certificates() -> Operator {
+    let operator = Operator::new();
+    issue(&operator, "site", "gala.example.org");
+    issue(&operator, "vault", "vault.example.org");
+    operator
+}
 
 fn settings(operator: &Operator) -> Value {
     let text = fs::read_to_string(operator.file("gala/cluster.toml")).expect("readable");
@@ -20,12 +39,14 @@ fn settings(operator: &Operator) -> Value {
 
 #[test]
 fn a_cluster_for_real_money_is_described_by_one_command_with_its_keys_wrapped() {
-    let operator = Operator::new();
-    operator.types(CERTIFICATE).expect(0);
-    assert_eq!(operator.json(&format!("cluster init {NODES} {SERVICES} --dry-run"))["omissions"], json!([]));
+    let operator = with_certificates();
+    let without_office = operator.json(&format!("cluster init {NODES} {SERVICES} --dry-run"));
+    assert_eq!(without_office["omissions"], json!(["treasury_office"]));
+    let init = format!("cluster init {NODES} {SERVICES} {TREASURY_OFFICE}");
+    assert_eq!(operator.json(&format!("{init} --dry-run"))["omissions"], json!([]));
     operator.types("test ! -e gala && test ! -e store && test ! -e identity").expect(0);
 
-    let shown = operator.json(&format!("cluster init {NODES} {SERVICES}"));
+    let shown = operator.json(&init);
     assert_eq!(shown["omissions"], json!([]));
     assert_eq!(shown["bundles"], json!([]));
     let link = shown["invitations"]["王芳"].as_str().expect("a text");
@@ -43,6 +64,64 @@ fn a_cluster_for_real_money_is_described_by_one_command_with_its_keys_wrapped() 
 
     operator.types("hongbao token issue --user 7").expect(0);
     operator.types("mv identity elsewhere; hongbao cluster apply").says(5, &["HONGBAO_IDENTITY"]);
+}
+
+#[test]
+fn with_an_office_at_the_treasury_the_first_treasurers_get_stamped_links() {
+    let operator = with_certificates();
+    let shown = operator.json(&format!("cluster init {NODES} {SERVICES} {TREASURY_OFFICE}"));
+    assert_eq!(shown["treasury_office"], "https://vault.example.org:7009/");
+    let (_, code) = shown["invitations"]["ada"].as_str().expect("a text").split_once('#').expect("a code");
+    let link = shown["treasury_invitations"]["ada"].as_str().expect("a text");
+    assert!(link.starts_with(&format!("https://vault.example.org:7009/#{code}&stamp=")), "{link}");
+
+    let other = with_certificates();
+    let printed =
+        other.types(&format!("hongbao cluster init {NODES} {SERVICES} {TREASURY_OFFICE}")).expect(0).out;
+    assert!(link_of(&printed, "ada").contains("&stamp="), "{printed}");
+}
+
+#[test]
+fn the_key_of_the_treasurys_office_is_wrapped_here_and_packed_for_the_treasury_alone() {
+    let operator = with_certificates();
+    operator.json(&format!("cluster init {NODES} {SERVICES} {TREASURY_OFFICE}"));
+    operator.types("grep -q age-encryption gala/tls/treasury-office.key").expect(0);
+    operator.types("hongbao cluster bundle").expect(0);
+    operator.types("tar -xOf gala/treasury.tar tls/treasury-office.key | cmp - vault.key").expect(0);
+    for node in tests::NODES {
+        let names = operator.types(&format!("tar -tf gala/{node}.tar")).expect(0).out;
+        assert!(!names.contains("treasury"), "{names}");
+    }
+}
+
+#[test]
+fn an_unfit_certificate_for_the_treasurys_office_leaves_no_directory() {
+    let operator = with_certificates();
+    issue(&operator, "all", "*.example.org");
+    let at = |host: &str| format!("--treasury-office-url https://{host}.example.org:7009");
+    let with_wildcard = "--treasury-office-cert all.crt --treasury-office-key all.key";
+    for (wrong, cause) in [
+        (at("vault"), "add --treasury-office-cert"),
+        (TREASURY_OFFICE.replace("//vault", "//finance"), "not valid for finance.example.org"),
+        (format!("{TREASURY_OFFICE} --office-cert vault.crt --office-key vault.key"), "is also the key"),
+        (format!("{TREASURY_OFFICE} --office-cert all.crt --office-key all.key"), "is also valid for"),
+        (format!("{} {with_wildcard}", at("b1")), "is a host of b1"),
+    ] {
+        operator.types(&format!("hongbao cluster init {NODES} {SERVICES} {wrong}")).says(2, &[cause]);
+        assert!(!operator.file("gala").exists(), "{wrong}");
+    }
+}
+
+#[test]
+fn apply_asks_for_the_certificate_of_the_treasurys_office_before_it_calls_a_machine() {
+    let operator = with_certificates();
+    let nodes = "--node a1=127.0.0.1 --node b1=127.0.0.2 --node c1=127.0.0.3";
+    operator
+        .json(&format!("cluster init {nodes} {} {TREASURY_OFFICE}", SERVICES.replace("vault", "127.0.0.4")));
+    operator.types("rm gala/tls/treasury-office.crt").expect(0);
+    let refused = operator.types("hongbao cluster apply --dry-run");
+    assert!(refused.err.contains("put its chain at"), "{}", refused.err);
+    assert!(!refused.err.contains("checking the machines"), "{}", refused.err);
 }
 
 #[test]

@@ -15,6 +15,7 @@ pub enum Omission {
     Office,
     BackupStore,
     Treasury,
+    TreasuryOffice,
     Treasurers,
 }
 
@@ -34,6 +35,8 @@ impl Omission {
         let listeners = &cluster.listeners;
         let has_proxies = !listeners.proxies.is_empty();
         let has_balancers = cluster.balancers().next().is_some();
+        // Without a treasury, or without any office, that is the omission to name.
+        let could_serve = provided.has_treasury && cluster.office.is_some();
         let parts = [
             (Omission::BackEnd, cluster.payout.is_some()),
             (Omission::Login, provided.has_login),
@@ -41,6 +44,7 @@ impl Omission {
             (Omission::Office, cluster.office.is_some()),
             (Omission::BackupStore, cluster.backup.is_some()),
             (Omission::Treasury, provided.has_treasury),
+            (Omission::TreasuryOffice, !could_serve || cluster.treasury_office().is_some()),
             (Omission::Treasurers, provided.has_treasurers),
         ];
         parts.into_iter().filter(|(_, is_there)| !is_there).map(|(omission, _)| omission).collect()
@@ -66,10 +70,40 @@ impl Omission {
                 "no treasury, so winners are paid only while a terminal stays open: add one \
                  (docs/operating/treasury.md)"
             }
+            Omission::TreasuryOffice => {
+                "no office at the treasury, so launching and finishing an event need a shell: set \
+                 office.treasury_url (docs/event/office.md)"
+            }
             Omission::Treasurers => {
                 "fewer than three treasurers, so one lost token stops all approvals: have three accept an \
                  invitation (docs/operating/people.md)"
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::nodes::tests::file;
+    use crate::config::Backup;
+
+    fn lacks_treasury_office(has_treasury: bool, office: Option<&str>) -> bool {
+        let cluster = Cluster {
+            office: office.map(|table| toml::from_str(table).expect("a table")),
+            backup: has_treasury.then(|| Backup::at("file:///mnt/gala")),
+            ..file(&["a1", "b1", "c1"])
+        };
+        let provided =
+            Provided { has_login: true, has_edge_certificate: true, has_treasury, has_treasurers: true };
+        Omission::all(&cluster, provided).contains(&Omission::TreasuryOffice)
+    }
+
+    #[test]
+    fn the_treasurys_office_is_missed_only_where_a_treasury_and_an_office_exist() {
+        assert!(lacks_treasury_office(true, Some("ports.a1 = 7007")));
+        assert!(!lacks_treasury_office(true, Some("ports.a1 = 7007\ntreasury_url = 'https://vault:7009'")));
+        assert!(!lacks_treasury_office(false, Some("ports.a1 = 7007")));
+        assert!(!lacks_treasury_office(true, None));
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
+use admin::backup::treasury_link;
 use admin::config::{Cluster, FIRST_TREASURERS_MAX, Install, Kubernetes};
 use admin::doctor::omissions::{Omission, Provided};
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -16,15 +17,16 @@ use serde_json::json;
 use shell::hint::quoted;
 use shell::options::DIR_VARIABLE;
 use shell::output::{Format, print, table};
+use world::subject::PersonRole;
 
 use super::bundle::{self, Packed};
 use super::machines::{GroupArgs, Machine, OfficeArgs, PortArgs, parse_machine};
 use super::questions;
-use super::services::{BackupArgs, InstallArgs, LoginArgs, PayoutArgs, SiteArgs};
+use super::services::{BackupArgs, InstallArgs, LoginArgs, PayoutArgs, SiteArgs, TreasuryOfficeArgs};
 use crate::cli::dry_run;
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("has_office").args(["office", "invited"]).multiple(true))]
+#[command(group = ArgGroup::new("has_office").args(["office", "invited", "treasury_office_url"]).multiple(true))]
 pub(in crate::cli) struct Init {
     /// Directory to create. It stays on the operators' machine
     #[arg(long, env = DIR_VARIABLE)]
@@ -50,6 +52,8 @@ pub(in crate::cli) struct Init {
     #[command(flatten)]
     office: OfficeArgs,
     #[command(flatten)]
+    treasury_office: TreasuryOfficeArgs,
+    #[command(flatten)]
     ports: PortArgs,
     #[command(flatten)]
     groups: GroupArgs,
@@ -72,8 +76,12 @@ pub(in crate::cli) struct Init {
 struct Shown {
     #[serde(flatten)]
     packed: Packed,
-    /// Each treasurer's link.
+    /// Each treasurer's link to the nodes' office.
     invitations: BTreeMap<String, String>,
+    /// The address of the treasury's office, if it serves one.
+    treasury_office: Option<String>,
+    /// The same invitations as links to that office, where they give passkeys.
+    treasury_invitations: BTreeMap<String, String>,
     wallet_secret: Option<String>,
     recovery_key: Option<PathBuf>,
     identity: Option<PathBuf>,
@@ -98,7 +106,7 @@ impl Init {
         if let Some(kubernetes) = &install.kubernetes {
             self.nodes = pods(kubernetes)?;
         }
-        self.office.office |= !self.invited.is_empty();
+        self.office.office |= !self.invited.is_empty() || self.treasury_office.is_on();
         let mut nodes = self.ports.assign(&self.nodes)?;
         for node in &mut nodes {
             let id = node.id.to_string();
@@ -112,10 +120,12 @@ impl Init {
             payout: self.payout.settings()?,
             site_certificate: self.site.certificate()?,
             office_certificate: self.office.certificate()?,
+            treasury_office_certificate: self.treasury_office.certificate()?,
             backup: self.backup.store()?,
             invited: self.invited.clone(),
         };
-        description.shape.office = self.office.table(&self.ports, &self.nodes)?;
+        let office = self.office.table(&self.ports, &self.nodes)?;
+        description.shape.office = office.map(|office| self.treasury_office.add_to(office, &install));
         description.shape.first_start = self.login.first_start().await?;
         // With only the options of release 0.3.0, the directory is one that this release can read.
         let is_plain = install == Install::default() && !description.names_services();
@@ -183,7 +193,14 @@ impl Shown {
         };
         let office = packed.office.first().cloned().unwrap_or_default();
         let lacks_certificate = cluster.office.is_some() && !dir.certificates().join("office.crt").exists();
+        let mut treasury_invitations = BTreeMap::new();
+        for (name, code) in &codes {
+            let link = treasury_link(&cluster, code, name, PersonRole::Treasurer)?;
+            treasury_invitations.extend(link.map(|link| (name.clone(), link)));
+        }
         Ok(Shown {
+            treasury_office: cluster.treasury_office().map(|office| office.url),
+            treasury_invitations,
             office_ca: lacks_certificate.then(|| dir.certificates().join("ca.crt")),
             packed,
             invitations: codes
@@ -202,12 +219,15 @@ impl Shown {
         if let Some(file) = &self.office_ca {
             lines.push(format!("Without --office-cert, browsers trust it only with {}.", file.display()));
         }
-        if !self.invitations.is_empty() {
+        lines.extend(self.treasury_office.iter().map(|url| format!("Finance will run events at {url}")));
+        let links =
+            if self.treasury_office.is_some() { &self.treasury_invitations } else { &self.invitations };
+        if !links.is_empty() {
             lines.push(
                 "Give each treasurer her link. It works once, for three days after the first start:"
                     .to_owned(),
             );
-            lines.extend(self.invitations.iter().map(|(name, link)| format!("  {name}  {link}")));
+            lines.extend(links.iter().map(|(name, link)| format!("  {name}  {link}")));
         }
         if let Some(secret) = &self.wallet_secret {
             lines.push(format!(
@@ -245,6 +265,11 @@ fn show_described(cluster: &Cluster, dir: &Path, format: Format) -> Result<()> {
         table(&["node", "roles", "edge", "admin"], rows).trim_end(),
         omission_lines(&omissions).join("\n")
     );
-    let shown = json!({ "nodes": cluster.nodes, "office": cluster.office_urls(), "omissions": omissions });
+    let shown = json!({
+        "nodes": cluster.nodes,
+        "office": cluster.office_urls(),
+        "treasury_office": cluster.treasury_office().map(|office| office.url),
+        "omissions": omissions,
+    });
     dry_run::report(format, shown, &text)
 }

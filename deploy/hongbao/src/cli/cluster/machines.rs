@@ -8,9 +8,8 @@ use admin::config::{DATA_GROUPS_MAX, Kv, Node, Office, PARTITIONS_MAX, Queue};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::security::pki::NodeRole;
 use clap::Args;
-use installer::init::KeyPair;
 use shell::cluster_dir::ports::{PortChoice, Ports};
-use shell::cluster_dir::{self, Shape};
+use shell::cluster_dir::{self, KeyPair, Shape};
 use world::{NodeId, ZoneId};
 
 /// Lowest port that a process without privileges can bind.

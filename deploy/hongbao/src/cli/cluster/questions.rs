@@ -122,6 +122,24 @@ const QUESTIONS: &[Question] = &[
         "财务访问的地址（端口 7007）",
     )
     .when(has_office_certificate),
+    question(
+        "--treasury-office-url",
+        Kind::Url,
+        "Address of finance's machine, to run events from the browser, such as https://finance.example.com:7009",
+        "财务机器的地址，用于在浏览器中办活动，如 https://finance.example.com:7009",
+    )
+    .when(|words| value_of(words, "--treasury").is_some()),
+    question(
+        "--treasury-office-cert",
+        Kind::File,
+        "File with the certificate for that address alone",
+        "该地址专用的证书文件",
+    )
+    .required()
+    .when(|words| value_of(words, "--treasury-office-url").is_some_and(|url| url.starts_with("https://"))),
+    question("--treasury-office-key", Kind::File, "File with its key", "该证书的私钥文件")
+        .required()
+        .when(|words| value_of(words, "--treasury-office-cert").is_some()),
 ];
 
 fn has_login(words: &[String]) -> bool {
@@ -223,14 +241,16 @@ mod tests {
     #[test]
     fn answers_become_options_that_the_command_takes() {
         let answers = "ha\nhb\nhc\n\nhttps://w.example/pay\nhttps://id.example\nkeys.json\n\n\nCargo.toml\nCargo.toml\n\
-                       s3://bucket/gala\nhttps://s3.example\n\nvault\nada, 王芳，cy\nCargo.toml\nCargo.toml\nnowhere\n\n";
+                       s3://bucket/gala\nhttps://s3.example\n\nvault\nada, 王芳，cy\nCargo.toml\nCargo.toml\nnowhere\n\n\
+                       https://vault:7009\n\nCargo.toml\nCargo.toml\n";
         let words = asked("", answers).unwrap();
         assert_eq!(
             words,
             "--node a1=ha --node b1=hb --node c1=hc --wallet-url https://w.example/pay --login-issuer \
              https://id.example --login-keys keys.json --site-cert Cargo.toml --site-key Cargo.toml --backup \
              s3://bucket/gala --endpoint https://s3.example --treasury vault --invite ada --invite 王芳 --invite cy \
-             --office-cert Cargo.toml --office-key Cargo.toml"
+             --office-cert Cargo.toml --office-key Cargo.toml --treasury-office-url https://vault:7009 \
+             --treasury-office-cert Cargo.toml --treasury-office-key Cargo.toml"
         );
         let line = format!("hongbao cluster init --dir gala {words}");
         crate::cli::command().try_get_matches_from(line.split(' ')).unwrap();

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use admin::backup::BucketKeys;
-use admin::config::{Backup, FirstStart, Install, Kubernetes};
+use admin::config::{Backup, FirstStart, Install, Kubernetes, Office};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Args;
-use installer::init::{KeyPair, name_of};
+use installer::init::name_of;
 use payment::payout::settings::{Backend, Settings};
 use serde::Deserialize;
+use shell::cluster_dir::KeyPair;
 use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings};
 use world::ZoneId;
 use world::disk::RealDisk;
@@ -18,6 +19,8 @@ use crate::cli::backup::source::{BucketArgs, bucket_keys};
 use crate::cli::session::key_source;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
+/// The port of the treasury's pod. Its Service has that of the office's address.
+const TREASURY_POD_PORT: u16 = 7009;
 
 #[derive(Debug, Args)]
 pub(super) struct PayoutArgs {
@@ -136,6 +139,50 @@ impl BackupArgs {
         let backup = self.bucket.settings(named)?;
         let keys = bucket_keys(&backup);
         Ok(Some((backup, keys)))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct TreasuryOfficeArgs {
+    /// Address at which the treasury serves the office, so that finance runs events from the browser:
+    /// `https://finance.example.com:7009`. Passkeys are bound to its host name. It turns the office on
+    #[arg(long = "treasury-office-url", id = "treasury_office_url", value_name = "URL", requires = "backup")]
+    url: Option<String>,
+    /// Certificate chain (PEM) for that host name, from a CA that your browsers trust. No certificate of the nodes
+    /// may cover that name
+    #[arg(long, value_name = "FILE", requires_all = ["treasury_office_url", "treasury_office_key"])]
+    treasury_office_cert: Option<PathBuf>,
+    /// Key (PEM) of that certificate. Only the treasury gets it
+    #[arg(long, value_name = "FILE", requires = "treasury_office_cert")]
+    treasury_office_key: Option<PathBuf>,
+    /// Port on which the treasury listens, from 1024 [default: that of the address; 7009 on Kubernetes]
+    #[arg(
+        long,
+        value_name = "PORT",
+        requires = "treasury_office_url",
+        value_parser = clap::value_parser!(u16).range(1024..)
+    )]
+    treasury_office_port: Option<u16>,
+}
+
+impl TreasuryOfficeArgs {
+    pub fn is_on(&self) -> bool {
+        self.url.is_some()
+    }
+
+    /// Adds the treasury's keys to the table `[office]`.
+    pub fn add_to(&self, office: Office, install: &Install) -> Office {
+        let of_pod = (self.is_on() && install.kubernetes.is_some()).then_some(TREASURY_POD_PORT);
+        Office {
+            treasury_url: self.url.clone(),
+            treasury_port: self.treasury_office_port.or(of_pod),
+            ..office
+        }
+    }
+
+    pub fn certificate(&self) -> Result<Option<KeyPair>> {
+        let files = self.treasury_office_cert.as_ref().zip(self.treasury_office_key.as_ref());
+        files.map(|(chain, key)| KeyPair::read(chain, key)).transpose()
     }
 }
 
