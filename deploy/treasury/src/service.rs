@@ -36,7 +36,8 @@ use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use world::backoff::Backoff;
-use world::{Clock, UnixMs, rng};
+use world::net::Tls;
+use world::{Clock, rng};
 
 use self::attendant::{Attendant, task_of};
 use self::duty::Duty;
@@ -60,7 +61,8 @@ pub struct ServiceParts {
     pub clock: Arc<dyn Clock>,
     /// The cluster's directory, if this machine has the operators' keys. It is then saved too.
     pub directory: Option<ClusterDir>,
-    pub certificate_expires: Option<UnixMs>,
+    /// Its certificates, whose expiry it reports.
+    pub tls: Option<Arc<Tls>>,
 }
 
 struct Shared {
@@ -69,7 +71,7 @@ struct Shared {
     kv: Arc<dyn Kv>,
     clock: Arc<dyn Clock>,
     directory: Option<ClusterDir>,
-    certificate_expires: Option<UnixMs>,
+    tls: Option<Arc<Tls>>,
     /// The name of this process among the treasuries.
     instance: String,
     problems: Problems,
@@ -81,7 +83,7 @@ pub struct Service(Arc<Shared>);
 impl Service {
     /// Prepares a treasury. `Invalid` for a cluster without a store, and `Denied` without the store's keys.
     pub fn new(parts: ServiceParts) -> Result<Service> {
-        let ServiceParts { connected, clock, directory, certificate_expires } = parts;
+        let ServiceParts { connected, clock, directory, tls } = parts;
         let missing = "a treasury needs a backup store, and cluster.toml has no table [backup]: run `hongbao backup init`";
         let store = connected.store()?.context(ErrorKind::Invalid, missing)?;
         store.keep_to_lane(0);
@@ -95,7 +97,7 @@ impl Service {
             kv,
             clock,
             directory,
-            certificate_expires,
+            tls,
             instance,
             problems,
             has_lease: Sender::new(false),

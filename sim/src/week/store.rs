@@ -152,7 +152,7 @@ impl SimStore {
         let store = self.open(&SimDisk::new(), &cluster);
         let connected = Connected::without_token(cluster, sim_net_as_treasurer(TREASURY)).with_store(store);
         let clock = Arc::new(SimClock::default());
-        let parts = ServiceParts { connected, clock, directory: None, certificate_expires: None };
+        let parts = ServiceParts { connected, clock, directory: None, tls: None };
         let taken_over = Box::pin(Service::new(parts)?.run()).await;
         // The operator stops the treasuries before a restore, so none may end by itself.
         Err(taken_over.into())

@@ -96,6 +96,9 @@ pub struct TreasuryBeat {
     /// The [settings](crate::cluster::nodes::settings) of the `cluster.toml` in the store; `None` if it has none.
     pub saved_settings: Option<Digest>,
     pub certificate_expires_ms: Option<UnixMs>,
+    /// True if that time is the expiry of the certificate for its office, which the cluster's CA does not renew.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub office_expires_first: bool,
     /// Sentences for people. Every role may read them, so they must name no user.
     #[serde(default)]
     pub problems: Vec<String>,
@@ -133,6 +136,8 @@ pub struct TreasuryRecord {
     pub snapshot_ms: Option<UnixMs>,
     pub saved_settings: Option<Digest>,
     pub certificate_expires_ms: Option<UnixMs>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub office_expires_first: bool,
     pub problems: Vec<String>,
     #[serde(default)]
     pub divides: bool,
@@ -198,6 +203,7 @@ impl TreasuryRecord {
                 snapshot_ms: beat.snapshot_ms.or(stored.and_then(|stored| stored.snapshot_ms)),
                 saved_settings: beat.saved_settings,
                 certificate_expires_ms: beat.certificate_expires_ms,
+                office_expires_first: beat.office_expires_first,
                 problems,
                 divides: beat.divides,
                 helpers,

@@ -23,7 +23,7 @@ use shell::output::Format;
 use tokio::signal::unix::{SignalKind, signal};
 use world::clock::SystemClock;
 use world::disk::RealDisk;
-use world::net::{TcpNet, Tls, TlsNet};
+use world::net::{TcpNet, TlsNet};
 use world::wrap::Wraps;
 
 #[derive(Debug, Subcommand)]
@@ -87,7 +87,8 @@ fn adopt(target: &Target, identity: &Path) {
 
 async fn serve(target: &Target, identity: &Path) -> Result<()> {
     adopt(target, identity);
-    let (parts, tls) = parts(target)?;
+    let parts = parts(target)?;
+    let tls = parts.tls.clone();
     let connected = parts.connected.clone();
     let clock = Arc::clone(&parts.clock);
     let service = Service::new(parts)?;
@@ -110,18 +111,17 @@ async fn serve(target: &Target, identity: &Path) -> Result<()> {
     Ok(())
 }
 
-fn parts(target: &Target) -> Result<(ServiceParts, Option<Arc<Tls>>)> {
+fn parts(target: &Target) -> Result<ServiceParts> {
     let file = target.file()?;
     let mut cluster = target.cluster()?;
     // Commands on this machine have a copy of the log too, and collect the same journals into it.
     cluster.backup.iter_mut().for_each(|backup| backup.cache_dir.push(TREASURY));
     let tls = if cluster.backup.is_some() { cluster.tls(TREASURY, false)? } else { None };
-    let certificate_expires = tls.as_ref().map(|tls| tls.expires());
     // The certificate says who it is.
     if tls.is_some() {
         cluster.admin_token_file = None;
     }
     let directory = file.parent().and_then(|dir| ClusterDir::load(dir).ok()).filter(is_operators);
     let connected = Connected::to(cluster, TlsNet::over(Arc::new(TcpNet), tls.clone()), &RealDisk)?;
-    Ok((ServiceParts { connected, clock: Arc::new(SystemClock::new()), directory, certificate_expires }, tls))
+    Ok(ServiceParts { connected, clock: Arc::new(SystemClock::new()), directory, tls })
 }

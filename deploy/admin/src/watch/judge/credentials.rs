@@ -46,6 +46,17 @@ fn treasury_notice(facts: &Facts) -> Option<Notice> {
     // Also of a treasury that is down: an expired certificate would be the reason.
     let treasury = facts.treasury.as_ref().filter(|_| facts.has_store)?;
     let days = days_if_soon(treasury.certificate_expires_ms?, facts.now)?;
+    if treasury.office_expires_first {
+        let en = format!(
+            "The certificate of the treasury's office expires in {days} days. Replace tls/treasury-office.crt and \
+             tls/treasury-office.key, and run `cluster apply`."
+        );
+        let zh = format!(
+            "财务服务管理页面的证书将在 {days} 天后到期。请替换 tls/treasury-office.crt 和 tls/treasury-office.key，\
+             再运行 cluster apply。"
+        );
+        return Some(Notice::new(Code::TreasuryCertificateExpiring, en, zh, None));
+    }
     let en =
         format!("The treasury's certificate expires in {days} days. Issue a new one, and copy it there.");
     let zh = format!("财务服务的证书将在 {days} 天后到期。请签发新证书，并复制到财务的机器。");

@@ -340,3 +340,13 @@ fn only_a_certificate_of_the_clusters_own_ca_is_issued_again() {
     assert_eq!(fix_of(None), Some(Fix::IssueCertificates));
     assert_eq!(fix_of(Some(PublicCertificate::Edge)), None);
 }
+
+#[test]
+fn the_certificate_of_the_treasurys_office_is_not_issued_again() {
+    let mut facts = at(DAY).with_treasury();
+    facts.treasury().certificate_expires_ms = Some(UnixMs(30 * DAY));
+    assert_eq!(facts.first_notice().fix(), Some(Fix::IssueCertificates));
+    facts.treasury().office_expires_first = true;
+    assert_eq!(facts.codes(), [Code::TreasuryCertificateExpiring]);
+    assert_eq!(facts.first_notice().fix(), None);
+}
