@@ -20,6 +20,14 @@ use std::process::Command;
 use tests::{here, path, run};
 
 #[test]
+fn systemd_knows_every_setting_of_the_treasurys_unit() {
+    let unit = here().join("../deploy/debian/hongbao-treasury.service");
+    let line = ["security", "--offline=true", "--threshold=20", path(&unit)];
+    let rated = run(Command::new("systemd-analyze").args(line)).expect(0);
+    assert!(!rated.err.contains("hongbao-treasury.service:"), "{}", rated.err);
+}
+
+#[test]
 fn systemd_knows_every_setting_of_the_unit_and_rates_it_as_hardened() {
     let unit = here().join("../deploy/debian/hongbao@.service");
     // Its exposure is 1.5 of 10 with systemd 252; that of a unit without a sandbox is above 9.
