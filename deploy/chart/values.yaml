@@ -23,11 +23,15 @@ tolerations: []
 # The services for phones, and for the staff's browsers.
 balancerService: { type: LoadBalancer, annotations: {} }
 officeService: { type: ClusterIP, annotations: {} }
+# The same for the treasury's office, if cluster.toml sets office.treasury_url. It has the port of that address.
+treasuryOfficeService: { type: ClusterIP, annotations: {} }
 
 # Further peers, as a NetworkPolicy writes them.
 networkPolicy:
   # They may reach the office. An empty list admits everybody.
   office: []
+  # The same for the treasury's office. A podSelector alone means pods of the treasury's namespace.
+  treasuryOffice: []
   # They may reach the ports admin, peers and etcd, as Prometheus must.
   programs: []
   # They may reach the ports edge and link, as a balancer of your own must.

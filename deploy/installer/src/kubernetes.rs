@@ -33,7 +33,8 @@ const REVISION_ANNOTATION: &str = "hongbao/revision";
 const PRIVATE_NETWORKS: [&str; 5] =
     ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
 /// The chart's values whose change needs no restart. They change the text of `cluster.toml`, and so reach the release.
-const VALUES_BESIDE_PODS: [&str; 3] = ["balancerService", "officeService", "networkPolicy"];
+const VALUES_BESIDE_PODS: [&str; 4] =
+    ["balancerService", "officeService", "treasuryOfficeService", "networkPolicy"];
 
 pub struct Pods {
     cluster: Cluster,
@@ -97,12 +98,20 @@ impl Pods {
         Ok(named.filter_map(|(name, address)| Some((name.to_owned(), port_of(address)?))).collect())
     }
 
+    /// Returns the ports of the treasury's pod and of its Service. No Service reaches an office at `localhost`.
+    fn treasury_ports(&self) -> BTreeMap<String, u16> {
+        let office = self.cluster.treasury_office().filter(|office| !office.is_local);
+        let ports =
+            office.iter().flat_map(|office| [("office", office.port), ("service", office.public_port())]);
+        ports.map(|(name, port)| (name.to_owned(), port)).collect()
+    }
+
     /// Puts a part into the values of the next upgrade.
     fn release(&mut self, part: &Part, digests: Option<Digests>) -> Result<()> {
-        let (kind, beside) = match part {
-            Part::Node(id) => ("node", Some(id)),
-            Part::Balancer(id) => ("balancer", Some(id)),
-            Part::Treasury(_) => ("treasury", None),
+        let (kind, beside, ports) = match part {
+            Part::Node(id) => ("node", Some(id), self.ports_of(*id)?),
+            Part::Balancer(id) => ("balancer", Some(id), BTreeMap::new()),
+            Part::Treasury(_) => ("treasury", None, self.treasury_ports()),
         };
         let image = self.settings.image.clone();
         let at_start = digests.map(|digests| (digests.settings, digests.keys));
@@ -110,7 +119,7 @@ impl Pods {
             kind: kind.to_owned(),
             zone: beside.map(|id| self.settings.zones[&id.zone()].clone()),
             votes: part.node().is_some_and(|id| self.cluster.is_storage_node(id)),
-            ports: part.node().map(|id| self.ports_of(id)).transpose()?.unwrap_or_default(),
+            ports,
             cluster: self.cluster.disk_mark().to_owned(),
             revision: Digest::of(&ticket::control::encode(&(&image, at_start))).to_string(),
             image,
@@ -298,5 +307,32 @@ impl Platform for Pods {
         commands
             .map(|arguments| kubectl(&namespace, arguments).unwrap_or_else(|error| error.message))
             .concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn treasury_ports(office: Value) -> Value {
+        let backup = json!({ "url": "s3://backups/gala" });
+        let cluster = json!({
+            "name": "gala", "session_public_key": "", "node": [], "backup": backup, "office": office,
+        });
+        let cluster = serde_json::from_value(cluster).expect("a cluster");
+        let settings = json!({ "namespace": "gala", "image": "hongbao", "zones": {} });
+        let mut pods =
+            Pods::new(&cluster, &serde_json::from_value(settings).expect("a table"), Duration::ZERO);
+        pods.release(&Part::Treasury("gala-treasury".to_owned()), None).expect("released");
+        json!(pods.released[TREASURY].ports)
+    }
+
+    #[test]
+    fn the_treasurys_service_has_the_port_that_browsers_call() {
+        let mapped = json!({ "ports": {}, "treasury_url": "https://finance.example", "treasury_port": 7009 });
+        assert_eq!(treasury_ports(mapped), json!({ "office": 7009, "service": 443 }));
+        let direct = json!({ "ports": {}, "treasury_url": "https://finance.example:8443" });
+        assert_eq!(treasury_ports(direct), json!({ "office": 8443, "service": 8443 }));
+        assert_eq!(treasury_ports(Value::Null), json!({}));
     }
 }
