@@ -155,3 +155,44 @@ pub fn write_file(path: &Path, content: &[u8], is_secret: bool) -> Result<()> {
     RealDisk.create_dir_all(path.parent().unwrap_or(path)).context(ErrorKind::Other, &doing)?;
     RealDisk.publish(path, wrapped.as_ref().map_or(content, |file| file)).context(ErrorKind::Other, &doing)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use admin::config::WEBHOOK_FILE;
+    use shell::cluster_dir::ports::Ports;
+    use shell::cluster_dir::{Purpose, node};
+
+    use super::*;
+
+    const TABLES: &str = "[backup]\nurl = 'file:///mnt/gala'\n[office]\nports.a1 = 7007\n\
+                          treasury_url = 'https://finance.example:7009'\napprovals_need_passkey = true";
+
+    #[test]
+    fn a_restored_directory_has_the_settings_and_the_files_of_the_treasurys_office() {
+        let folder = tempfile::tempdir().expect("tempdir");
+        let nodes = ["a1", "b1", "c1"].map(|name| node(name.parse().expect("a node"), name, Ports::DEFAULT));
+        let lost = folder.path().join("lost");
+        let dir =
+            ClusterDir::create(&lost, "gala", Vec::from(nodes), 2, None, Purpose::Production).expect("made");
+        let text = fs::read_to_string(dir.cluster_file()).expect("readable");
+        fs::write(dir.cluster_file(), format!("{text}\n{TABLES}")).expect("written");
+        let files =
+            ["tls/treasury-office.crt", "tls/treasury-office.key", "secrets/resource.key", WEBHOOK_FILE];
+        for file in files {
+            fs::write(lost.join(file), file).expect("written");
+        }
+        let cluster = dir.cluster().expect("read");
+
+        let packed = PackedDirectory::of(dir.path(), &cluster).expect("packed");
+        let restored = folder.path().join("restored");
+        packed.unpack(&restored).expect("unpacked");
+        for file in files {
+            assert_eq!(fs::read_to_string(restored.join(file)).expect(file), file);
+        }
+        let saved = packed.cluster().expect("read");
+        assert_eq!(saved.validate(), Ok(()));
+        assert_eq!(saved.office, cluster.office);
+    }
+}

@@ -177,6 +177,12 @@ fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
             "Give each treasurer the new cluster.toml.".to_owned(),
         ],
     };
+    if let Some(office) = cluster.treasury_office().filter(|office| !office.is_local) {
+        steps.push(format!(
+            "Point {} at the new treasury, and keep that name: the passkeys work only there.",
+            office.host()
+        ));
+    }
     for event in &restored.events {
         let Some(build) = event.dir.as_deref().map(quoted) else { continue };
         let account = event.account.as_ref();
