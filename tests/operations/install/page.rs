@@ -14,7 +14,7 @@ use super::services::{SITE, Services};
 
 const ALL: [&str; 4] = ["a1", "b1", "c1", "vault"];
 
-/// Gives the operator the archive, the checksums and a certificate, and no other `hongbao`.
+/// Gives the operator the archive, the checksums and two certificates, and no other `hongbao`.
 fn download(services: &Services) -> Operator {
     let mut operator = Operator::new();
     let package = operator.file("hongbao.deb");
@@ -26,6 +26,7 @@ fn download(services: &Services) -> Operator {
     run(script("deploy/debian/archive.sh").arg(&package)).expect(0);
     fs::remove_file(package).expect("removed");
     services.issue_site(operator.home());
+    services.issue_vault(operator.home());
     operator.programs = operator.file("nowhere");
     operator.authority = Some(services.authority());
     operator
@@ -60,6 +61,15 @@ fn check_keys_are_wrapped(operator: &Operator) {
         operator.types(&find_plain("gala/ca gala/secrets/session.key gala/secrets/backup.key")).expect(0).out,
         ""
     );
+}
+
+fn check_treasury_serves_its_office(operator: &Operator) {
+    let own = fs::read_to_string(operator.file("vault.crt")).expect("readable");
+    let mut client = Command::new("openssl");
+    client.args(["s_client", "-connect", &format!("{}:7009", address_of("vault"))]);
+    eventually("the treasury shows its certificate", || {
+        run(&mut client).out.contains(own.trim()).then_some(())
+    });
 }
 
 fn renew_certificates(operator: &Operator, services: &Services) {
@@ -132,6 +142,7 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
     let blocks = manual("install.md");
     let printed = install(&mut operator, &mut services, &blocks[0]);
     assert!(operator.apply("").is_empty());
+    check_treasury_serves_its_office(&operator);
 
     let doors = NODES.map(|node| (SITE.to_owned(), format!("{}:443", address_of(node))));
     let crowd = Crowd::new(&services.login, doors.to_vec(), services.authority());
@@ -166,6 +177,7 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
     crowd.check_paid(&services.wallet);
 
     lose_everything(&mut operator, &mut machines);
+    check_treasury_serves_its_office(&operator);
     let build = "--build restored/builds/demo";
     resume_payouts(&operator, build);
     // The nodes have died in the middle of a slot.

@@ -109,6 +109,14 @@ impl Services {
         }
     }
 
+    /// Writes `vault.crt` and `vault.key`, for the treasury's office, into a folder.
+    pub fn issue_vault(&self, folder: &Path) {
+        issue(self.dir.path(), "vault", "DNS:vault.example.org");
+        for file in ["vault.crt", "vault.key"] {
+            fs::copy(self.dir.path().join(file), folder.join(file)).expect("copied");
+        }
+    }
+
     /// Gives the wallet the secret that `cluster init` has printed.
     pub fn share_secret(&mut self, printed: &str) {
         let secret = printed.split_whitespace().find(|word| word.starts_with("whsec_"));
