@@ -7,6 +7,7 @@ import { say, whole } from '../../monitor/src/console/words.js';
 import { change, hasRole, randomHex, read } from './api.js';
 import { badge, button, field, form, moment, money, nothing, part, sayCode, stat, table, zoneOf } from './parts.js';
 
+/** @import { Child } from '../../monitor/src/console/draw.js' */
 /** @import { Tone } from './parts.js' */
 /** @import { ActiveEvent, Audience, Counts, EventDetails, Funds, Summary, View } from './types.js' */
 
@@ -74,22 +75,31 @@ const sum = (/** @type {number[]} */ numbers) => numbers.reduce((total, number) 
 const entry = (counts, key) => counts && (counts[key] ?? { count: 0, fen: 0 });
 /** @type {(done: number, all: number) => Element} */
 const progress = (done, all) => chart(bar('funded', 0, 1), bar('credited', 0, Math.min(1, done / Math.max(1, all))));
-const nameOf = (/** @type {Summary} */ { name, event, build }) => name ?? event ?? build;
+export const nameOf = (/** @type {Summary} */ { name, event, build }) => name ?? event ?? build;
 
-/** @param {EventDetails} event */
-function title(event) {
+/**
+ * Builds an event's name, stage and times, with the choice of another event.
+ * @param {EventDetails} event
+ * @param {Summary[]} all
+ * @param {Child[]} buttons
+ */
+export function eventTitle(event, all, buttons) {
   const { state, timezone } = event;
-  const maySteer = event.active && hasRole('operator') && !intent;
-  const options = (events ?? []).map((other) =>
+  const options = all.map((other) =>
     element('option', { value: other.build, selected: other.build === event.build ? '' : null }, nameOf(other)));
   const isToCome = state === 'open' && event.now_ms < (event.start_ms ?? 0);
   return element('div.title', { id: 'event-title' },
     element('div', {},
       element('h2', {}, `${nameOf(event)} `, badge(TONES[state] ?? 'plain', sayCode('stage', isToCome ? 'to_come' : state))),
       element('p.muted', {}, `${moment(event.start_ms, timezone)} – ${moment(event.end_ms, timezone)} · ${zoneOf(timezone)}`)),
-    options.length > 1 && element('select', { 'data-action': 'choose', 'aria-label': say('tab.event') }, options),
-    maySteer && state === 'open' && button('pause'),
-    maySteer && state === 'paused' && button('resume', 'primary'));
+    options.length > 1 && element('select', { id: 'choose', 'data-action': 'choose', 'aria-label': say('tab.event') }, options),
+    buttons);
+}
+
+/** @param {EventDetails} event */
+function steering({ active, state }) {
+  if (!active || !hasRole('operator') || intent) return null;
+  return (state === 'open' && button('pause')) || (state === 'paused' && button('resume', 'primary'));
 }
 
 /**
@@ -149,8 +159,11 @@ function pageTable({ pages }) {
   return rows.length > 0 && part('pages', null, table(['page', 'sponsor', '#promised', '#shown'], rows));
 }
 
-/** @type {View} */
-export const event = {
+/**
+ * @param {(event: EventDetails) => Child} [furtherButton]
+ * @returns {View}
+ */
+export const eventView = (furtherButton) => ({
   role: 'marketing',
   everyMs: 5_000,
   loaders: [loadEvent, loadAudience, loadActive],
@@ -160,7 +173,7 @@ export const event = {
     const audience = audiences[shown.build];
     const tables = [slotTable(shown, audience), sponsorTable(shown, audience), audience && pageTable(audience)];
     return [
-      title(shown),
+      eventTitle(shown, events ?? [], [furtherButton?.(shown), steering(shown)]),
       intent && element('section.card', {},
         form(`confirm_${intent.step}`, [element('p', {}, say(`effect.${intent.step}`)), field('reason')], button('cancel'))),
       totals(shown, audience),
@@ -178,4 +191,4 @@ export const event = {
     confirm_pause: steer,
     confirm_resume: steer,
   },
-};
+});

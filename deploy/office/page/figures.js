@@ -12,7 +12,9 @@ import { badge, callout, moment, money, sayCode } from './parts.js';
 /** Figures that call for a second look. Each has a warning among the words. */
 const RISKS = ['repeated', 'finding', 'accepted', 'returned', 'paid_after_all', 'cut_slots', 'unreleased'];
 /** Figures that count payments. */
-const PAYMENTS = ['orders', 'repeated', 'paid', 'refused', 'returned', 'paid_after_all', 'stated'];
+const PAYMENTS = ['orders', 'repeated', 'paid', 'refused', 'returned', 'paid_after_all', 'stated', 'still_open', 'already_booked', 'not_repeated', 'recreated', 'superseded'];
+/** Figures that count users. */
+const USERS = ['lapsing', 'held_users', 'without_account', 'below_minimum', 'deferred', 'with_payers', 'left_out'];
 /** Figures whose text begins with a code. */
 const CODED = ['backend', 'way', 'accepted', 'finding'];
 /** @type {[word: string, ms: number][]} */
@@ -22,7 +24,7 @@ const UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000
  * Formats a duration without rounding.
  * @param {number} ms
  */
-function span(ms) {
+export function span(ms) {
   if (ms === 0) return say('none');
   const [word, unitMs] = UNITS.find(([, unitMs]) => ms > unitMs && ms % unitMs === 0) ?? UNITS[UNITS.length - 1];
   return say(word, ms / unitMs);
@@ -33,7 +35,8 @@ function span(ms) {
  * @param {number} count
  */
 function counted(name, count) {
-  if (name === 'amendments') return whole(count);
+  if (name === 'amendments' || name === 'unrelated') return whole(count);
+  if (USERS.includes(name)) return say('users', whole(count));
   return say(PAYMENTS.includes(name) ? 'payments' : 'packets', whole(count));
 }
 
@@ -55,7 +58,9 @@ function value({ name, fen, count, at_ms, span_ms, text }, timezone) {
 
 /** @param {Figure} figure */
 function mark({ source, may_change }) {
-  if (source !== 'cluster') return badge('warn', say('source.requester'));
+  if (source === 'requester') return badge('warn', say('source.requester'));
+  // The treasury's own sources.
+  if (source !== 'cluster') return badge(['chosen', 'now'].includes(source) ? 'plain' : 'good', sayCode('source', source));
   return may_change ? badge('plain', say('source.reading')) : badge('good', say('source.cluster'));
 }
 
@@ -63,7 +68,7 @@ function mark({ source, may_change }) {
  * @param {Figure} figure
  * @param {string | undefined} timezone
  */
-function figureLine(figure, timezone) {
+export function figureLine(figure, timezone) {
   const { name, source, before } = figure;
   const now = value(figure, timezone);
   const note = sayCode('note', name, '');
@@ -117,6 +122,6 @@ export function warnings({ steps, reductions = [], warnings: ofPlan = [] }) {
     ofPlan.length > 0 && callout('bad', element('b', {}, say('plan_warnings')), sentenceList(ofPlan)),
     ...risks.map((risk) => callout('bad', say(`risk.${risk}`))),
     reductions.length > 0 && callout('bad', element('b', {}, say('takes_from_users')), sentenceList(reductions)),
-    figures.some(({ source, fen, count }) => source !== 'cluster' && fen !== undefined && count !== undefined) && callout('warn', say('risk.unchecked')),
+    figures.some(({ source, fen, count }) => source === 'requester' && fen !== undefined && count !== undefined) && callout('warn', say('risk.unchecked')),
   ];
 }

@@ -1,70 +1,55 @@
 // The office's frame: tabs, refreshing, and what clicks and forms do.
 //
-// Invariants: one action runs at a time. Figures that cannot be refreshed are dimmed, with the reason. Signing out
-// loads the page anew, so nothing of one person stays in memory for the next.
+// Invariants: one action of a view runs at a time. Figures that cannot be refreshed are dimmed, with the reason. A
+// refresh never loses what a person has typed.
+//
+// Not here: which views there are (`main.js`, here and in `desk/page`).
 
 import { element, update } from '../../monitor/src/console/draw.js';
-import { board } from '../../monitor/src/console/panels.js';
 import { addWords, chooseLanguage, say, switchLanguage } from '../../monitor/src/console/words.js';
-import { Refusal, hasRole, read, session } from './api.js';
-import { entrance } from './entrance.js';
-import { event } from './event.js';
-import { button, callout, nothing, sayCode } from './parts.js';
-import { requests } from './requests.js';
-import { users } from './users.js';
+import { Refusal, hasRole, session } from './api.js';
+import { invitationCode } from './entrance.js';
+import { FAILURE_WORDS, failure } from './failures.js';
+import { button, sayCode } from './parts.js';
+import { place } from './place.js';
+import { signOut, watchInput } from './sign-in.js';
 import { WORDS } from './words.js';
 
-/** @import { Picture } from '../../monitor/src/console/picture.js' */
-/** @import { Actions, View } from './types.js' */
+/** @import { Actions, Site, View } from './types.js' */
 
-/** @type {Picture | null} */
-let picture = null;
-/** @type {string | null} */
-let copied = null;
-
-/** @type {View} */
-const cluster = {
-  role: 'operator',
-  everyMs: 1_000,
-  loaders: [async () => { picture = await read('office/picture'); }],
-  draw: () => [picture ? board(picture, copied) : nothing('loading')],
-  actions: {
-    async copy(command) {
-      await navigator.clipboard.writeText(command);
-      copied = command;
-    },
-  },
-};
-
-/** @type {Record<string, View>} */
-const VIEWS = { requests, event, users, cluster };
-
-/** @type {Actions} */
-const ACTIONS = {
-  language: switchLanguage,
-  sign_out() {
-    session.forget();
-    location.replace(location.pathname);
-  },
-};
-
+/** @type {Site} */
+let site;
 /** @type {Refusal | null} The refusal of the last action. */
 let refused = null;
 /** @type {Map<unknown, Refusal>} The last refusal of each loader that fails. */
 const failing = new Map();
 const loading = new Set();
-let isActing = false;
-let timer = 0;
+/** The name of the action that runs. */
+let acting = '';
+/** @type {Map<string, number>} */
+const timers = new Map();
+
+/** @type {Record<string, (() => void) | undefined>} These work during a slow action too. */
+const OWN_ACTIONS = {
+  language() {
+    switchLanguage();
+    show();
+  },
+  sign_out: () => signOut(),
+};
 
 function tabs() {
-  return Object.keys(VIEWS).filter((name) => hasRole(VIEWS[name].role));
+  return Object.keys(site.views).filter((name) => hasRole(site.views[name].role));
 }
 
 /** Returns the name of the open tab; `undefined` until somebody has signed in. */
 function openTab() {
   const first = session.person?.role === 'support' ? 'users' : tabs()[0];
-  return tabs().find((name) => location.hash === `#${name}`) ?? first;
+  return tabs().find((name) => name === place().tab) ?? first;
 }
+
+/** @returns {View | undefined} */
+const openView = () => site.views[openTab()];
 
 function header() {
   const { person } = session;
@@ -81,16 +66,33 @@ function header() {
 
 function show() {
   const { person } = session;
-  const view = VIEWS[openTab()];
+  const view = openView();
   const outdated = view?.loaders.map((load) => failing.get(load)).find(Boolean);
   const problem = refused ?? outdated;
-  const content = person && view ? view.draw(person) : entrance.draw();
-  update(/** @type {Element} */ (document.getElementById('office')), element('div', { id: 'office', 'aria-busy': String(isActing) },
+  const work = sayCode('working', acting, '');
+  const isBannerOutdated = site.banner?.loaders.some((load) => failing.has(load));
+  const content = person && view ? view.draw(person) : site.entrance.draw();
+  update(/** @type {Element} */ (document.getElementById('office')), element('div', { id: 'office', 'aria-busy': String(acting !== '') },
     header(),
-    element('div', { id: 'problem', role: 'alert' }, problem && callout('bad',
-      element('b', {}, sayCode('error', problem.code), outdated && say('outdated')), element('small', {}, problem.message))),
+    element('div', { id: 'problem', role: 'alert' }, problem && failure(problem, { remark: outdated && say('outdated') })),
+    element('div', { id: 'working', role: 'status' }, work && element('p.busy', {}, work)),
+    element(`div.${isBannerOutdated ? 'outdated' : ''}`, { id: 'banner' }, person && site.banner?.draw(person, openTab())),
     element(`div.view.${outdated ? 'outdated' : ''}`, { id: `view-${openTab() ?? 'entrance'}` }, content)));
   document.title = view ? `${say(`tab.${openTab()}`)} · ${say('title')}` : say('title');
+}
+
+/** Shows the page. A form that moves is built anew, and gets its texts and the focus back. */
+function showKeepingInput() {
+  const fields = [...document.querySelectorAll('input')].filter(({ id, type }) => id && type !== 'file');
+  const focused = document.activeElement;
+  show();
+  for (const old of fields.filter(({ isConnected }) => !isConnected)) {
+    const field = document.getElementById(old.id);
+    if (!(field instanceof HTMLInputElement)) continue;
+    field.value = old.value;
+    field.checked = old.checked;
+    if (old === focused) field.focus({ preventScroll: true });
+  }
 }
 
 /**
@@ -102,10 +104,13 @@ async function attempt(step) {
     await step();
     return null;
   } catch (error) {
-    if (!(error instanceof Refusal)) return new Refusal('error', String(error));
-    // After the reload the same token is refused again, and the entrance says why.
-    if (error.code === 'signed_out' && session.person) location.reload();
-    else if (error.code === 'signed_out') session.forget();
+    if (!(error instanceof Refusal)) return new Refusal('error', { message: String(error) });
+    if (error.code !== 'signed_out') return error;
+    if (session.person) {
+      signOut('ended');
+      return null;
+    }
+    session.forget();
     return error;
   }
 }
@@ -118,60 +123,100 @@ async function load(loader) {
   loading.delete(loader);
   if (refusal) failing.set(loader, refusal);
   else failing.delete(loader);
-  show();
+  showKeepingInput();
 }
 
-/** Loads the open tab now, and again for as long as somebody looks at it. */
+/**
+ * Loads a part of the page now, and again for as long as somebody looks at it.
+ * @param {string} name
+ * @param {() => Pick<View, 'loaders' | 'everyMs'> | undefined} current
+ */
+function poll(name, current) {
+  clearTimeout(timers.get(name));
+  const part = current();
+  if (!part || document.hidden) return;
+  part.loaders.forEach(load);
+  timers.set(name, window.setTimeout(() => poll(name, current), part.everyMs));
+}
+
 function refresh() {
-  clearTimeout(timer);
-  const view = VIEWS[openTab()];
-  if (!view || document.hidden) return;
-  view.loaders.forEach(load);
-  timer = window.setTimeout(refresh, view.everyMs);
+  poll('view', () => openView() ?? site.entrance);
+  poll('banner', () => (session.person ? site.banner : undefined));
 }
 
 /**
  * @param {string | undefined} name
  * @param {string} value
+ * @param {FormData} [fields]
  */
-async function act(name, value) {
-  const action = name && (ACTIONS[name] ?? (VIEWS[openTab()] ?? entrance).actions[name]);
-  if (!action || isActing) return;
-  isActing = true;
+async function act(name = '', value = '', fields = new FormData()) {
+  if (OWN_ACTIONS[name]) return OWN_ACTIONS[name]();
+  /** @type {Actions} */
+  const actions = session.person ? { ...site.banner?.actions, ...openView()?.actions } : site.entrance.actions;
+  if (!actions[name] || acting) return;
+  acting = name;
   refused = null;
-  const outcome = attempt(() => action(value));
+  // The action starts within the click, because Safari shows its passkeys only then.
+  const outcome = attempt(() => actions[name](value, fields));
   show();
   refused = await outcome;
-  isActing = false;
+  if (refused) refused.step ??= name;
+  acting = '';
   show();
-  document.querySelector('.decision form')?.scrollIntoView({ block: 'nearest' });
+  document.querySelector('.decision form, .asking')?.scrollIntoView({ block: 'nearest' });
   refresh();
 }
 
-document.addEventListener('click', (click) => {
-  // The second half of a double click must not confirm what the first half opened.
-  if (click.detail > 1) return click.preventDefault();
+/** @param {MouseEvent} click */
+function onClick(click) {
   const clicked = click.target instanceof Element && click.target.closest('button');
   if (!clicked) return;
+  // The second half of a double click must not confirm what the first half opened.
+  if (click.detail > 1) return click.preventDefault();
   const { action, value, copy } = clicked.dataset;
-  act(copy ? 'copy' : action, copy ?? value ?? '');
-});
-document.addEventListener('change', ({ target }) => {
+  act(copy ? 'copy' : action, copy ?? value);
+}
+
+/** @param {Event} change */
+function onChange({ target }) {
   if (target instanceof HTMLSelectElement) act(target.dataset.action, target.value);
-});
-document.addEventListener('submit', (submit) => {
+  if (!(target instanceof HTMLInputElement && target.files && target.dataset.action)) return;
+  const fields = new FormData();
+  for (const file of target.files) fields.append('files', file, file.webkitRelativePath || file.name);
+  // Otherwise choosing the same file again, once it is corrected, would do nothing.
+  target.value = '';
+  act(target.dataset.action, target.dataset.value, fields);
+}
+
+/** @param {SubmitEvent} submit */
+function onSubmit(submit) {
   submit.preventDefault();
   const form = /** @type {HTMLFormElement} */ (submit.target);
-  act(form.dataset.submit, String(new FormData(form).get('value') ?? ''));
-});
-document.addEventListener('visibilitychange', refresh);
-window.addEventListener('hashchange', () => {
-  if (entrance.isInvited()) return location.reload();
-  refused = null;
-  show();
-  refresh();
-});
+  const fields = new FormData(form);
+  act(form.dataset.submit, String(fields.get('value') ?? ''), fields);
+}
 
-addWords(WORDS);
-chooseLanguage();
-act('arrive', '');
+function onMove() {
+  if (invitationCode() !== null) return location.reload();
+  refused = null;
+  openView()?.enter?.();
+  show();
+  window.scrollTo(0, 0);
+  refresh();
+}
+
+/** @param {Site} served */
+export function start(served) {
+  site = served;
+  document.addEventListener('click', onClick);
+  document.addEventListener('change', onChange);
+  document.addEventListener('submit', onSubmit);
+  document.addEventListener('visibilitychange', refresh);
+  window.addEventListener('hashchange', onMove);
+  window.addEventListener('redraw', showKeepingInput);
+  window.addEventListener('reread', refresh);
+  [WORDS, FAILURE_WORDS, ...(site.words ?? [])].forEach(addWords);
+  chooseLanguage();
+  watchInput();
+  act('arrive');
+}

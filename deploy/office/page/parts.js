@@ -6,6 +6,10 @@ import { clockOf, say, yuan } from '../../monitor/src/console/words.js';
 /** @import { Attributes, Child } from '../../monitor/src/console/draw.js' */
 /** @typedef {'good' | 'warn' | 'bad' | 'plain'} Tone */
 
+export const REASON_CHARS_MAX = 200;
+/** Time in which a browser has begun to save a file. */
+const SAVED_WITHIN_MS = 60_000;
+
 /** @param {number} fen */
 export function money(fen) {
   return `¥${yuan(fen)}`;
@@ -65,6 +69,16 @@ export function button(action, kind = '') {
 }
 
 /**
+ * Builds one of several buttons that have the same action.
+ * @param {{ id: string, action: string, value: string }} control
+ * @param {string} label
+ * @param {string} kind Its class.
+ */
+export function buttonFor({ id, action, value }, label, kind = '') {
+  return element(`button.action.${kind}`, { id, type: 'button', 'data-action': action, 'data-value': value }, label);
+}
+
+/**
  * Builds a form whose action gets the text of its `field`.
  * @param {string} action
  * @param {Child[]} content
@@ -81,7 +95,21 @@ export function form(action, content, other) {
  */
 export function field(id, attributes = {}) {
   const plain = { required: '', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
-  return element('label', {}, say(`field.${id}`), element('input', { id, name: 'value', ...plain, ...attributes }));
+  const hint = sayCode('hint', id, '');
+  return element('label', {}, say(`field.${id}`), element('input', { id, name: 'value', ...plain, ...attributes }), hint && element('small', {}, hint));
+}
+
+/** @param {Attributes} attributes */
+export function reasonField(attributes = {}) {
+  return field('reason', { maxlength: REASON_CHARS_MAX, pattern: '.*\\S.*', ...attributes });
+}
+
+/**
+ * @param {string} key
+ * @param {string} value
+ */
+export function fact(key, value) {
+  return element('div', {}, element('dt', {}, say(`fact.${key}`)), element('dd', {}, value));
 }
 
 /**
@@ -115,6 +143,19 @@ export function table(columns, rows) {
   return element('table.sheet', {},
     element('thead', {}, element('tr', {}, heads.map(({ kind, label }) => element(`th.${kind}`, { scope: 'col' }, label)))),
     element('tbody', {}, rows.map((row) => element('tr', {}, row.map(cell)))));
+}
+
+/**
+ * Hands a file to the browser's downloads.
+ * @param {string} name
+ * @param {Blob} content
+ */
+export function save(name, content) {
+  const link = document.createElement('a');
+  link.href = URL.createObjectURL(content);
+  link.download = name;
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), SAVED_WITHIN_MS);
 }
 
 /** @param {string} key */

@@ -18,7 +18,6 @@ const NUMBER_OR_CHARACTER = /\d+(?:[.,]\d+)*|[^]/gu;
 /** In an account, one changed digit among twenty has to stand out. */
 const CHARACTER = /[^]/gu;
 
-const fromPlan = () => badge('plain', say('source.plan'));
 const omitted = (/** @type {number} */ count) => count > 0 && callout('warn', say('more_rows', count));
 
 /**
@@ -44,8 +43,11 @@ function marked(before, after, piece = NUMBER_OR_CHARACTER) {
   return [draw(was, 'del'), draw(is, 'ins')];
 }
 
-/** @param {Details} details */
-function changeTable({ changes, batch_changes = [], more_changes, event }) {
+/**
+ * @param {Details} details
+ * @param {Element} mark
+ */
+function changeTable({ changes, batch_changes = [], more_changes, event }, mark) {
   if (!changes) return null;
   const planned = (/** @type {Planned} */ { amount_fen, count }) => `${money(amount_fen)} · ${say('packets', whole(count))}`;
   const term = (/** @type {Term | null | undefined} */ value, /** @type {string} */ what) => {
@@ -65,30 +67,37 @@ function changeTable({ changes, batch_changes = [], more_changes, event }) {
     ...changes.packets.map(({ sponsor, slot, before, after }) => [`${sponsor} · ${slot}`, ...marked(planned(before), planned(after))]),
     ...terms.map(({ what, before, after }) => [translate(what, TERMS), ...marked(term(before, what), term(after, what))]),
   ];
-  return part('changes', fromPlan(), table(['change', 'before', 'after'], rows),
+  return part('changes', mark, table(['change', 'before', 'after'], rows),
     more_changes > 0 && callout('warn', say('more_changes', more_changes)));
 }
 
-/** @param {Plan} plan */
-function amountTable({ ranges, more_ranges }) {
+/**
+ * @param {Plan} plan
+ * @param {Element} mark
+ */
+function amountTable({ ranges, more_ranges }, mark) {
   const rows = ranges.map(({ min_fen, max_fen, packets, fen }) =>
     [min_fen === max_fen ? money(max_fen) : `${money(min_fen)} – ${money(max_fen)}`, whole(packets), money(fen)]);
-  return part('amounts', fromPlan(), table(['each', '#packets', '#total'], rows), omitted(more_ranges));
+  return part('amounts', mark, table(['each', '#packets', '#total'], rows), omitted(more_ranges));
 }
 
 /**
  * @param {Plan} plan
  * @param {string | undefined} timezone
+ * @param {Element} mark
  */
-function timetable({ slots, more_slots }, timezone) {
+function timetable({ slots, more_slots }, timezone, mark) {
   const rows = slots.map(({ id, start_ms, end_ms, packets, fen }) =>
     [id, moment(start_ms, timezone), moment(end_ms, timezone), whole(packets), money(fen)]);
-  return part('timetable', fromPlan(), table(['slot', 'start', 'end', '#packets', '#total'], rows), omitted(more_slots),
+  return part('timetable', mark, table(['slot', 'start', 'end', '#packets', '#total'], rows), omitted(more_slots),
     element('small', {}, say('slots_can_move')));
 }
 
-/** @param {Details} details */
-function sponsorTable({ sponsors, more_sponsors }) {
+/**
+ * @param {Details} details
+ * @param {Element} mark
+ */
+function sponsorTable({ sponsors, more_sponsors }, mark) {
   // A link stays text: the approver is to read it, not to follow it.
   const rows = sponsors.map(({ name, link, accounts = [], packets, fen }) => [
     [name, link && element('small', {}, link)],
@@ -96,20 +105,24 @@ function sponsorTable({ sponsors, more_sponsors }) {
     whole(packets),
     money(fen),
   ]);
-  return sponsors.length > 0 && part('funding', fromPlan(),
+  return sponsors.length > 0 && part('funding', mark,
     table(['sponsor', 'accounts', '#packets', '#budget'], rows),
     more_sponsors > 0 && element('p.muted', {}, say('more_sponsors', more_sponsors)),
     element('small', {}, say('deposits_unknown')));
 }
 
-/** @param {Details} details */
-export function planParts(details) {
+/**
+ * @param {Details} details
+ * @param {'plan' | 'workbook'} source What the tables are taken from.
+ */
+export function planParts(details, source = 'plan') {
+  const mark = () => badge('plain', say(`source.${source}`));
   const { plan, event, input_warnings = [] } = details;
   return [
-    changeTable(details),
-    plan && amountTable(plan),
-    plan && timetable(plan, event?.timezone),
-    sponsorTable(details),
-    input_warnings.length > 0 && part('input_warnings', badge('warn', say('source.requester')), callout('warn', sentenceList(input_warnings))),
+    changeTable(details, mark()),
+    plan && amountTable(plan, mark()),
+    plan && timetable(plan, event?.timezone, mark()),
+    sponsorTable(details, mark()),
+    input_warnings.length > 0 && part('input_warnings', source === 'plan' ? badge('warn', say('source.requester')) : mark(), callout('warn', sentenceList(input_warnings))),
   ];
 }

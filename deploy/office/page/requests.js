@@ -1,158 +1,41 @@
-// The treasurers' view: each request in words and figures, to approve or decline.
+// The treasurers' inbox: the requests of all sources in one list, and the chosen one beside it.
 //
 // Invariant: only the treasurer replaces the request on the screen, so a new one cannot slip under a click.
 
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
-import { Refusal, change, read } from './api.js';
-import { isIncomplete, stepItem, warnings } from './figures.js';
-import { badge, button, callout, field, form, moment, nothing, sayCode, zoneOf } from './parts.js';
-import { planParts } from './plan.js';
+import { read, session } from './api.js';
+import { callout, moment, nothing } from './parts.js';
+import { go, place, reread } from './place.js';
 
-/** @import { Tone } from './parts.js' */
-/** @import { Approval, Person, View } from './types.js' */
+/** @import { Entry, Source, View } from './types.js' */
 
-const SHORT_ID_DIGITS = 8;
 const RENEW_WITHIN_MS = 14 * 86_400_000;
-const REASON_CHARS_MAX = 200;
-/** @type {Record<string, Tone | undefined>} */
-const TONES = { waiting: 'warn', approved: 'good', in_use: 'good', declined: 'bad' };
 
-/** @type {Record<string, Approval> | null} */
-let all = null;
 /** @type {Record<string, { role: string, expires_ms: number }>} */
 let people = {};
-let selected = '';
-let showsWording = false;
-/** @type {'approve' | 'decline' | null} The decision that awaits its confirmation. */
-let intent = null;
-/** Number of decisions so far. A list that was asked for before one is out of date. */
-let decisions = 0;
+let hasLoaded = false;
+/** The request that is shown while the address names none. */
+let first = '';
 
-/** Lists the requests: those that wait first, and then the newest. */
-function sorted() {
-  const waits = (/** @type {Approval} */ request) => Number(request.state === 'waiting');
-  return Object.entries(all ?? {}).sort(([, one], [, other]) => waits(other) - waits(one) || other.asked_ms - one.asked_ms);
-}
+export const selected = () => place().item || first;
 
 /**
- * Returns the time zone of a request's event. One without an event takes that of the others in the list.
- * @param {Approval} request
+ * Lists the requests: the open ones first, and then the newest.
+ * @param {Source[]} sources
  */
-function timezoneOf(request) {
-  return [request, ...Object.values(all ?? {})].find(({ details }) => details?.event)?.details?.event?.timezone;
+function sorted(sources) {
+  const entries = sources.flatMap((source) => source.entries());
+  return entries.sort((one, other) => Number(other.isOpen) - Number(one.isOpen) || other.asked_ms - one.asked_ms);
 }
 
-async function load() {
-  const before = decisions;
-  const answer = await read('v1/approvals');
-  if (before === decisions) all = answer;
-  selected ||= sorted()[0]?.[0] ?? '';
-}
-
-/**
- * @param {string} path
- * @param {object} body
- */
-async function decide(path, body) {
-  const decided = await change(path, body);
-  decisions += 1;
-  all = { ...all, [selected]: { ...all?.[selected], ...decided } };
-  intent = null;
-}
-
-const figuresOf = (/** @type {Approval | undefined} */ request) => request?.details?.steps.flatMap((step) => step.figures) ?? [];
-
-/**
- * Returns the code that an invited treasurer has to tell the approver, who may not read it here.
- * @param {Approval | undefined} request
- */
-function secretCode(request) {
-  const figures = figuresOf(request);
-  const isInvited = figures.some(({ name }) => name === 'invited_by');
-  return isInvited ? figures.find(({ name }) => name === 'check_code')?.text : undefined;
-}
-
-const hexDigits = (/** @type {string} */ text) => text.toLowerCase().replace(/[^0-9a-f]/g, '');
-const stateBadge = (/** @type {Approval} */ { state, details }) => badge(TONES[state] ?? 'plain', sayCode('request', details?.is_overtaken ? 'overtaken' : state));
-
-/** @param {Approval} request */
-function heading({ details }) {
-  const kinds = details?.steps.map(({ kind }) => kind) ?? [];
-  if (kinds.length > 1 && kinds.includes('refund')) return say('step.finish');
-  return sayCode('step', kinds[0] ?? 'other');
-}
-
-/** @param {[string, Approval]} entry */
-function listItem([id, request]) {
-  const event = request.details?.event;
-  const attributes = { id: `request-${id}`, 'data-action': 'select', 'data-value': id, 'data-state': request.state, 'aria-current': String(id === selected) };
+/** @param {Entry} entry */
+function listItem({ id, state, heading, badge, subject, asked_by, asked_ms, timezone }) {
+  const attributes = { id: `request-${id}`, 'data-action': 'select', 'data-value': id, 'data-state': state, 'aria-current': String(id === selected()) };
   return element('button.item', attributes,
-    element('span.title', {}, element('b', {}, heading(request)), stateBadge(request)),
-    element('span', {}, event?.name ?? figuresOf(request)[0]?.text),
-    element('small', {}, `${request.asked_by} · ${moment(request.asked_ms, timezoneOf(request))}`));
-}
-
-/**
- * @param {Approval} request
- * @param {Person} person
- */
-function decision(request, person) {
-  const { state, declined, approved_by, asked_by } = request;
-  const isLive = ['waiting', 'approved'].includes(state) || (state === 'in_use' && Boolean(request.agenda));
-  if (declined) return [callout('bad', say('declined_by', declined.by, declined.reason))];
-  if (request.details?.is_overtaken) return [callout('warn', say('overtaken'))];
-  if (isLive && intent === 'decline') {
-    const limit = state === 'in_use' && callout('warn', say('payments_go_on'));
-    return [form('confirm_decline', [limit, field('reason', { maxlength: REASON_CHARS_MAX })], button('cancel'))];
-  }
-  if (state !== 'waiting') return [approved_by && callout('good', say('approved_by', approved_by)), isLive && button('withdraw')];
-  if (asked_by === person.name) return [element('p.muted', {}, say('your_own')), button('withdraw')];
-  if (intent === 'approve') {
-    const promise = element('p', {}, say('you_approve', heading(request), person.name));
-    return [form('confirm_approve', [promise, secretCode(request) && field('check_code')], button('cancel'))];
-  }
-  return [button('approve', 'primary'), button('decline')];
-}
-
-/**
- * Shows the sentence that the cluster has recorded: on demand, or always if the figures leave something out.
- * @param {Approval} request
- */
-function wording(request) {
-  // It contains the check code.
-  if (secretCode(request)) return null;
-  const steps = request.details?.steps ?? [];
-  const isNeeded = steps.length === 0 || steps.some(isIncomplete);
-  return element('div.part', {},
-    element('div.title', {}, element('small', {}, say('deed', zoneOf(timezoneOf(request)))), !isNeeded && button('wording', 'quiet')),
-    (isNeeded || showsWording) && element('p.deed', { lang: 'en' }, request.deed));
-}
-
-/**
- * @param {Approval} request
- * @param {Person} person
- */
-function card(request, person) {
-  const { details } = request;
-  const timezone = timezoneOf(request);
-  const steps = details?.steps ?? [];
-  /** @type {(key: string, value: string) => Element} */
-  const fact = (key, value) => element('div', {}, element('dt', {}, say(`fact.${key}`)), element('dd', {}, value));
-  return element('article.card.request', { id: `shown-${selected}`, 'data-state': request.state },
-    element('div.title', {}, element('h2', {}, heading(request), details?.event && ` · ${details.event.name}`), stateBadge(request)),
-    element('dl.facts', {},
-      fact('asked_by', request.asked_by),
-      fact('asked', moment(request.asked_ms, timezone)),
-      fact('expires', moment(request.expires_ms, timezone)),
-      details?.event && fact('event', details.event.id),
-      fact('id', selected.slice(0, SHORT_ID_DIGITS))),
-    request.reason && element('dl.reason', {}, fact('reason', request.reason)),
-    details && warnings(details),
-    element('ol.steps', {}, steps.map((step) => stepItem(step, timezone, Boolean(secretCode(request))))),
-    details && planParts(details),
-    wording(request),
-    element('div.decision', {}, decision(request, person)));
+    element('span.title', {}, element('b', {}, heading), badge),
+    element('span', {}, subject),
+    element('small', {}, `${asked_by} · ${moment(asked_ms, timezone)}`));
 }
 
 /** Lists who can approve, and warns while the treasurers can still renew each other's tokens. */
@@ -166,31 +49,65 @@ function treasurers() {
     element('small', {}, say('treasurers', names.join(' · '))));
 }
 
-/** @type {View} */
-export const requests = {
+/**
+ * Reads all lists. One that fails hides no other.
+ * @param {Source[]} sources
+ */
+async function loadLists(sources) {
+  const outcomes = await Promise.allSettled(sources.map((source) => source.load()));
+  hasLoaded ||= outcomes.some(({ status }) => status === 'fulfilled');
+  if (!selected()) {
+    first = sorted(sources)[0]?.id ?? '';
+    if (first) reread();
+  }
+  for (const outcome of outcomes) {
+    if (outcome.status === 'rejected') throw outcome.reason;
+  }
+}
+
+/** @param {Source[]} sources */
+async function loadShown(sources) {
+  const id = selected();
+  if (!id) return;
+  const isListed = sorted(sources).some((entry) => entry.id === id);
+  await Promise.all(sources.map((source) => source.loadShown?.(id, isListed)));
+}
+
+/**
+ * Returns the action that passes a click on to the source of the request that is shown.
+ * @param {Source[]} sources
+ * @param {string} name
+ */
+function passOn(sources, name) {
+  return (/** @type {string} */ value) => {
+    const { person } = session;
+    const owner = sources.find((source) => person && source.card(selected(), person));
+    return owner?.actions[name]?.(selected(), value);
+  };
+}
+
+/**
+ * @param {Source[]} sources
+ * @returns {View}
+ */
+export const inbox = (sources) => ({
   role: 'treasurer',
   everyMs: 2_000,
-  loaders: [load, async () => { people = await read('v1/people'); }],
+  loaders: [() => loadLists(sources), () => loadShown(sources), async () => { people = await read('v1/people'); }],
+  enter() {
+    first = '';
+    sources.forEach((source) => source.reset());
+  },
   draw(person) {
-    if (!all) return [nothing('loading')];
-    if (sorted().length === 0) return [nothing('no_requests'), treasurers()];
-    const shown = all[selected] ? card(all[selected], person) : nothing('request_gone');
-    return [element('div.inbox', {}, element('div.items', {}, sorted().map(listItem)), shown), treasurers()];
+    const entries = sorted(sources);
+    const card = selected() && sources.map((source) => source.card(selected(), person)).find(Boolean);
+    if (!card && !hasLoaded) return [nothing('loading')];
+    if (!card && entries.length === 0) return [nothing('no_requests'), treasurers()];
+    const shown = card || nothing(selected() ? 'request_gone' : 'loading');
+    return [element('div.inbox', {}, element('div.items', {}, entries.map(listItem)), shown), treasurers()];
   },
   actions: {
-    select(id) {
-      selected = id;
-      intent = null;
-    },
-    wording() { showsWording = !showsWording; },
-    approve() { intent = 'approve'; },
-    decline() { intent = 'decline'; },
-    withdraw() { intent = 'decline'; },
-    cancel() { intent = null; },
-    confirm_approve(heard) {
-      if (hexDigits(heard) !== hexDigits(secretCode(all?.[selected]) ?? '')) throw new Refusal('check_code');
-      return decide(`v1/approvals/${selected}`, {});
-    },
-    confirm_decline: (reason) => decide(`v1/approvals/${selected}/decline`, { reason }),
+    ...Object.fromEntries(sources.flatMap(({ actions }) => Object.keys(actions)).map((name) => [name, passOn(sources, name)])),
+    select: (id) => go('requests', id),
   },
-};
+});

@@ -5,10 +5,25 @@ import type { Child } from '../../monitor/src/console/draw.js';
 export interface Person {
   name: string;
   role: string;
+  /** Only the treasury tells these. */
+  has_passkey?: boolean;
+  treasurers?: number;
+  backend?: string | null;
 }
 
-/** What a click, a choice or a form does. It gets the element's `data-value`, or the text of the field. */
-export type Actions = Record<string, (value: string) => void | Promise<void>>;
+export type Words = Record<string, [en: string, zh: string]>;
+
+/** An error, as `docs/reference/errors.md` describes it. */
+export interface Failure {
+  code: string;
+  reason?: string;
+  fields?: { until_ms?: number | null; fen?: number; by?: string; event?: string; office?: string };
+  message: string;
+  step?: string;
+}
+
+/** What a click, a choice or a form does. It gets the element's `data-value`, or the text of the field, and all fields. */
+export type Actions = Record<string, (value: string, fields: FormData) => void | Promise<void>>;
 
 /** One tab. */
 export interface View {
@@ -19,6 +34,69 @@ export interface View {
   everyMs: number;
   draw(person: Person): Child[];
   actions: Actions;
+  /** Runs when the address changes to this tab, or within it. */
+  enter?(): void;
+}
+
+/** The page before a sign-in. */
+export interface Entrance extends Pick<View, 'loaders' | 'everyMs' | 'actions'> {
+  draw(): Child[];
+}
+
+/** A line above every tab. Its actions work in all of them. */
+export interface Banner extends Pick<View, 'loaders' | 'everyMs' | 'actions'> {
+  draw(person: Person, tab: string): Child;
+}
+
+/** All that a node or the treasury puts into the frame. */
+export interface Site {
+  entrance: Entrance;
+  /** In the order of the tabs. */
+  views: Record<string, View>;
+  banner?: Banner;
+  words?: Words[];
+}
+
+/** A request in the inbox's list. */
+export interface Entry {
+  id: string;
+  state: string;
+  /** True if a treasurer or the treasury still has to act. */
+  isOpen: boolean;
+  heading: string;
+  badge: Element;
+  subject: string | undefined;
+  asked_by: string;
+  asked_ms: number;
+  timezone: string | undefined;
+}
+
+/** One kind of the inbox's requests. */
+export interface Source {
+  load(): Promise<void>;
+  /** Reads what only the card of this request needs. */
+  loadShown?(id: string, isListed: boolean): Promise<void>;
+  entries(): Entry[];
+  /** Returns nothing for another source's request. */
+  card(id: string, person: Person): Child;
+  /** They get the id of the request that is shown. */
+  actions: Record<string, (id: string, value: string) => void | Promise<void>>;
+  /** Forgets a decision that was not confirmed. */
+  reset(): void;
+}
+
+export interface Act {
+  number: number;
+  at_ms: number;
+  action: string;
+  by: string;
+  role: string;
+  from: string;
+  reason: string;
+  request: string;
+  approved_by: string | null;
+  outcome: string;
+  message: string;
 }
 
 export interface Invitation extends Person {
@@ -33,7 +111,7 @@ export interface Accepted extends Person {
 
 export interface Figure {
   name: string;
-  source: 'cluster' | 'requester';
+  source: 'cluster' | 'requester' | 'workbook' | 'books' | 'chosen' | 'now';
   fen?: number;
   count?: number;
   at_ms?: number;
@@ -154,11 +232,12 @@ export interface Summary extends Funds {
   start_ms: number | null;
   end_ms: number | null;
   paid_fen: number;
+  lapsed_fen?: number;
 }
 
 export interface EventDetails extends Summary {
   slots: { slot: number; id: string; start_ms: number; end_ms: number }[];
-  sponsors: (Funds & { sponsor_id: number; sponsor: string })[];
+  sponsors: (Funds & { sponsor_id: number; sponsor_label?: string; sponsor: string })[];
   now_ms: number;
 }
 

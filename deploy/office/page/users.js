@@ -1,11 +1,11 @@
-// Support's view: what one user won, and where the money is.
+// Support's view: what one user won, and where the money is. Support holds and frees his payments here.
 //
 // Invariant: what could not be looked up is shown as unknown, never as absent or zero.
 
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
-import { read, session } from './api.js';
-import { badge, callout, field, form, moment, money, part, sayCode, stat, table, zoneOf } from './parts.js';
+import { change, identify, read, session } from './api.js';
+import { badge, button, buttonFor, callout, field, form, moment, money, part, reasonField, sayCode, stat, table, zoneOf } from './parts.js';
 
 /** @import { Tone } from './parts.js' */
 /** @import { Packet, UserEvent, View } from './types.js' */
@@ -13,8 +13,42 @@ import { badge, callout, field, form, moment, money, part, sayCode, stat, table,
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { paid: 'good', settled: 'good', on_its_way: 'good', rejected: 'bad', refused: 'bad', blocked: 'bad', expired: 'plain' };
 
-/** @type {{ user: string, events: UserEvent[], deleted: number } | null} */
+const MAY_HOLD = ['support', 'operator', 'treasurer'];
+const MAY_FREE = ['support', 'treasurer'];
+
+/** @type {{ user: string, found_by: string, events: UserEvent[], deleted: number } | null} */
 let found = null;
+/** @type {{ build: string, step: 'hold' | 'free' } | null} The step that awaits its reason. */
+let intent = null;
+
+/** @param {string} id That of a user, a packet or an order. */
+async function lookUp(id) {
+  intent = null;
+  found = null;
+  found = await read('office/user', { user: id.trim() });
+}
+
+/** @param {string} reason */
+async function review(reason) {
+  if (!found || !intent) return;
+  const { user } = found;
+  await change(`v1/builds/${intent.build}/review`, { user, is_held: intent.step === 'hold', reason: reason.trim() });
+  await lookUp(user);
+}
+
+/** @param {UserEvent} event */
+function reviewControls({ build, payout }) {
+  if (intent?.build === build) {
+    const effect = element('p', {}, say(`effect.${intent.step}`));
+    return element('div.decision', {}, form(`confirm_${intent.step}`, [effect, reasonField()], button('cancel')));
+  }
+  const step = payout?.hold ? 'free' : 'hold';
+  const isAllowed = (step === 'free' ? MAY_FREE : MAY_HOLD).includes(session.person?.role ?? '');
+  const control = { id: `${step}-${build}`, action: step, value: build };
+  return payout && isAllowed && element('div.decision', {}, buttonFor(control, say(`do.${step}`)));
+}
+
+const isEmpty = (/** @type {UserEvent} */ { packets, unopened, problems, payout }) => packets.length + unopened.length + problems.length === 0 && !payout?.hold;
 
 /** @type {(kind: string, state: string) => Element} */
 const stateBadge = (kind, state) => badge(TONES[state] ?? 'warn', sayCode(kind, state));
@@ -65,21 +99,24 @@ function eventCard(event) {
     hasMoney ? [standing(event), element('div.stats', {}, sums(event))] : problems.length === 0 && element('p.muted', {}, say('no_packets')),
     packets.length > 0 && part('opened', element('small', {}, limits.join(' · ')), table(['packet', 'slot', 'opened_at', '#amount', '#state'], packets)),
     unopened.length > 0 && part('unopened', null, table(['packet', 'slot', 'open_until', '#state'], unopened)),
-    orders.length > 0 && part('orders', null, table(['order', 'made', 'concluded', '#amount', '#state'], orders)));
+    orders.length > 0 && part('orders', null, table(['order', 'made', 'concluded', '#amount', '#state'], orders)),
+    reviewControls(event));
 }
 
 /** @type {View} */
 export const users = {
   role: 'support',
   everyMs: 5_000,
-  // A look-up searches every node's journals, so only the token is checked again.
-  loaders: [async () => { session.person = await read('v1/me'); }],
+  // A look-up searches every node's journals, so only the sign-in is checked again.
+  loaders: [identify],
   draw() {
     const search = element('section.card.search', {}, form('look_up', [field('user')]));
     if (!found) return [search];
     return [
       search,
       element('h2', { id: 'found' }, say('user', found.user)),
+      ['packet', 'order'].includes(found.found_by) && element('p.muted', { id: 'found-by' }, say(`found_by.${found.found_by}`)),
+      found.events.every(isEmpty) && callout('warn', say('may_be_mistyped')),
       ...found.events.map(eventCard),
       found.deleted > 0 && callout('plain', say('deleted_events', found.deleted)),
       element('small', {}, say('allowance')),
@@ -87,9 +124,11 @@ export const users = {
     ];
   },
   actions: {
-    async look_up(user) {
-      found = null;
-      found = await read('office/user', { user: user.trim() });
-    },
+    look_up: lookUp,
+    hold(build) { intent = { build, step: 'hold' }; },
+    free(build) { intent = { build, step: 'free' }; },
+    cancel() { intent = null; },
+    confirm_hold: review,
+    confirm_free: review,
   },
 };

@@ -4,17 +4,24 @@ use http::Response;
 use monitor::web::{File, SHARED, file};
 
 const PAGE: [File; 1] = [("", include_str!("../page/index.html"))];
-const PARTS: [File; 11] = [
+const PARTS: &[File] = &[
+    ("api.js", include_str!("../page/api.js")),
+    ("approvals.js", include_str!("../page/approvals.js")),
+    ("cluster.js", include_str!("../page/cluster.js")),
+    ("entrance.js", include_str!("../page/entrance.js")),
+    ("event.js", include_str!("../page/event.js")),
+    ("failures.js", include_str!("../page/failures.js")),
+    ("figures.js", include_str!("../page/figures.js")),
+    ("journal.js", include_str!("../page/journal.js")),
+    ("main.js", include_str!("../page/main.js")),
     ("office.css", include_str!("../page/office.css")),
     ("office.js", include_str!("../page/office.js")),
-    ("api.js", include_str!("../page/api.js")),
     ("parts.js", include_str!("../page/parts.js")),
-    ("entrance.js", include_str!("../page/entrance.js")),
-    ("figures.js", include_str!("../page/figures.js")),
+    ("place.js", include_str!("../page/place.js")),
     ("plan.js", include_str!("../page/plan.js")),
     ("requests.js", include_str!("../page/requests.js")),
+    ("sign-in.js", include_str!("../page/sign-in.js")),
     ("users.js", include_str!("../page/users.js")),
-    ("event.js", include_str!("../page/event.js")),
     ("words.js", include_str!("../page/words.js")),
 ];
 
@@ -23,7 +30,7 @@ const PARTS: [File; 11] = [
 pub(super) fn find(path: &str) -> Option<Response<String>> {
     match path.rsplit_once('/')? {
         ("", name) => file(&PAGE, name),
-        ("/office/page", name) => file(&PARTS, name),
+        ("/office/page", name) => file(PARTS, name),
         ("/console" | "/monitor/src/console", name) => file(&SHARED, name),
         _ => None,
     }
