@@ -5,6 +5,7 @@ import globals from 'globals';
 
 const IN_BROWSERS = [
   'access/src/edge/page/**/*.js',
+  'deploy/desk/page/**/*.js',
   'deploy/monitor/src/**/*.js',
   'deploy/office/page/**/*.js',
   'tests/page/**/*.js',

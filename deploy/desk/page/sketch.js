@@ -1,0 +1,60 @@
+// A plan as the treasury has worked it out from a workbook: its figures, its tables and its previews.
+//
+// Invariant: no figure of a sketch is marked as checked by the cluster, which has not seen it yet.
+
+import { element } from '../../monitor/src/console/draw.js';
+import { say } from '../../monitor/src/console/words.js';
+import { language } from './formats.js';
+
+/** @import { Details, Figure } from '../../office/page/types.js' */
+/** @import { Sketch } from './types.js' */
+
+const PREVIEWS = ['page', 'charts', 'terms'];
+/** A workbook has one scheme, and an amendment's reason is the request's own. */
+const NEEDLESS = ['scheme', 'amendment_reason'];
+
+let chosen = '';
+
+/**
+ * Returns a sketch's card, as `figures.js` and `plan.js` take it.
+ * @param {Sketch} sketch
+ * @returns {Details}
+ */
+export function detailsOf({ card, inputs, name, timezone }) {
+  /** @type {(figure: Figure) => Figure} */
+  const relabel = (figure) => ({ ...figure, source: 'workbook' });
+  const steps = card.steps.map(({ kind, figures }) => ({ kind, figures: figures.filter(({ name }) => !NEEDLESS.includes(name)).map(relabel) }));
+  return { ...card, steps, event: { id: inputs.event, name, timezone } };
+}
+
+/** @param {string} name Empty to forget the choice. */
+export function choosePreview(name) {
+  chosen = name;
+}
+
+/**
+ * @param {string} address
+ * @param {string} name
+ */
+function frame(address, name) {
+  const src = address + (name === 'charts' ? `charts.${language()}.html` : `${name}.html`);
+  // Each preview has a frame of its own, because a new address in the same frame would enter the tab's history.
+  const attributes = { id: `frame-${name}-${language()}`, src, title: say(`preview.${name}`), sandbox: 'allow-scripts' };
+  return [
+    element(`iframe.${name === 'page' ? 'phone' : 'paper'}`, attributes),
+    element('a', { id: 'open-preview', href: src, target: '_blank', rel: 'noopener' }, say('open_preview')),
+  ];
+}
+
+/**
+ * @param {string} address The beginning of the previews' addresses.
+ * @param {string} [initial] The preview that is shown until the reader chooses one.
+ */
+export function previews(address, initial) {
+  const shown = chosen || initial;
+  const tab = (/** @type {string} */ name) =>
+    element('button', { id: `preview-${name}`, type: 'button', 'data-action': 'preview', 'data-value': name, 'aria-pressed': String(name === shown) }, say(`preview.${name}`));
+  return element('section.part.previews', { 'data-part': 'previews' },
+    element('div.title', {}, element('h3', {}, say('part.previews')), element('div.switch', {}, PREVIEWS.map(tab))),
+    shown && frame(address, shown));
+}
