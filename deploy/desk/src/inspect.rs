@@ -23,6 +23,9 @@ use crate::sandbox::{self, INPUT, OUTPUT};
 
 pub(crate) const RESULT: &str = "inspection.json";
 
+/// Hints name this command, for which the office has a button.
+const TEMPLATE_COMMAND: &str = "hongbao plan init";
+
 /// The files to read, by their names in the folder.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Job {
@@ -48,11 +51,16 @@ impl Finding {
             en: en.to_owned(),
             zh: zh.map_or(en, |zh| zh).to_owned(),
         };
+        let mut hint = worded(&error.hint, error.chinese.as_ref().map(|it| &it.hint));
+        if hint.en.contains(TEMPLATE_COMMAND) {
+            hint =
+                worded("download the template, and fill that in", Some(&"请下载模板，按模板填写".to_owned()));
+        }
         Finding {
             line: Some(error.line).filter(|line| *line > 0),
             cell: error.cell.clone(),
             message: worded(&error.message, error.chinese.as_ref().map(|it| &it.message)),
-            hint: Some(worded(&error.hint, error.chinese.as_ref().map(|it| &it.hint))),
+            hint: Some(hint),
         }
     }
 
@@ -123,10 +131,9 @@ impl Inspection {
         };
         // A command only warns of these, because an engineer may be trying the product out.
         let samples = plan.sample_rows(&workbook.to_string_lossy());
-        let is_of_sample =
-            |it: &&PlanError| it.cell.is_none() && samples.iter().any(|row| row.line == it.line);
-        let warnings: Vec<PlanError> = plan.warnings.iter().filter(|it| !is_of_sample(it)).cloned().collect();
-        self.findings.extend(samples.iter().map(Finding::of));
+        let cell_of = |row: &PlanError| plan.warnings.iter().find(|it| it.line == row.line)?.cell.clone();
+        self.findings.extend(samples.iter().map(|row| Finding { cell: cell_of(row), ..Finding::of(row) }));
+        let warnings = if samples.is_empty() { plan.warnings.clone() } else { Vec::new() };
         self.warnings.extend(warnings.iter().map(Finding::of));
         let sketched = only_scheme(&plan).and_then(|scheme| plan::sketch(plan, &scheme).map_err(built));
         let overview = sketched.map_err(|error| self.findings.push(Finding::in_english(&error))).ok()?;

@@ -17,6 +17,7 @@ use admin::security::sign_in::{Confirmed, SignInRequest, secret_of};
 use bytes::Bytes;
 use http::Method;
 use office::Backend;
+use payment::payout::store;
 use serde_json::Value;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
@@ -255,7 +256,14 @@ impl Runner {
         }
     }
 
-    /// Waits for this long, unless a treasurer asks for the next attempt, or another instruction is done meanwhile.
+    /// Returns true if some of the event's money is on hold; `None` if that is unknown.
+    async fn has_held_money(&self) -> Option<bool> {
+        let build = self.case.instruction.action.build()?;
+        Some(0 < store::held_sums(self.desk.remote.kv(), build).await.ok()?.count)
+    }
+
+    /// Waits for this long, unless a treasurer asks for the next attempt, another instruction is done, or the last hold
+    /// is lifted meanwhile.
     async fn pause(&self, time: Duration) {
         let since = self.desk.now();
         let until = Instant::now() + time;
@@ -263,9 +271,13 @@ impl Runner {
             let wanted = if case.id == self.case.id { State::Running } else { State::Done };
             case.progress.as_ref().is_some_and(|progress| progress.state == wanted && since <= progress.at_ms)
         };
+        let waits_for_holds = self.has_held_money().await == Some(true);
         while Instant::now() < until
             && !instructions::all(&self.desk.papers).unwrap_or_default().iter().any(is_news)
         {
+            if waits_for_holds && self.has_held_money().await == Some(false) {
+                return;
+            }
             sleep(LOOK_EVERY).await;
         }
     }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::config::read_secret;
+use admin::config::{WEBHOOK_LABEL as LABEL, read_secret};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::watch::Code;
 use aws_lc_rs::hmac;
@@ -23,7 +23,6 @@ use world::UnixMs;
 use world::disk::RealDisk;
 use world::net::{Authorities, TcpNet, WebClient, WebRequest, WebUrl};
 
-const LABEL: &str = "hongbao-key-webhook-1";
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -111,18 +111,18 @@ fn a_confirmation_that_is_written_into_the_store_starts_nothing() {
 fn uploads_are_checked_without_the_treasurys_files_and_samples_are_not_launched() {
     let cluster = cluster(&[]);
     let [ada, _] = &Staff::treasurers(&cluster);
-    let template = ada.template();
-    let draft = &ada.draft("plan", "预算.xlsx", &template.save());
+    let template = ada.fetch("desk/template", &json!({ "language": "zh" }));
+    let draft = &ada.draft("plan", "预算.xlsx", &template);
     let findings = |content: &[u8]| {
         ada.try_upload(draft, "预算 (2).xlsx", content).expect("uploaded");
         ada.get(&format!("desk/drafts/{draft}"))["inspection"]["findings"].take()
     };
-    assert_eq!(findings(&template.save()).as_array().map(Vec::len), Some(4));
+    assert_eq!(findings(&template)[0]["cell"], "预算!2:2");
     assert_eq!(code(ada.try_propose(wish_to_launch(), Some(draft))), "bad_request");
     assert_eq!(ada.get(&format!("desk/drafts/{draft}"))["files"].as_array().map(Vec::len), Some(1));
     assert_ne!(findings(b"PK\x03\x04 no workbook"), json!([]));
 
-    let mut workbook = template.filled_in();
+    let mut workbook = ada.template().filled_in();
     let elsewhere = Path::new(cluster.dir()).join("secrets/private.svg");
     std::fs::write(&elsewhere, LOGO).expect("written");
     workbook.set("标志图片", elsewhere.to_str().expect("text"));
@@ -158,6 +158,7 @@ fn each_role_does_only_its_part_until_it_is_revoked() {
     support.post(&review, &hold(false));
     eventually("li is paid", || (cluster.balance("li") == PACKET_FEN).then_some(()));
     let journal = ada.journal();
+    assert!(!journal.contains(&"ada sign out".to_owned()), "the end of her instruction is no sign-out");
     for act in ["客服 sign in", "客服 look a user up", "客服 hold a user", "客服 free a user"] {
         assert!(journal.contains(&act.to_owned()), "{act} is not in {journal:?}");
     }

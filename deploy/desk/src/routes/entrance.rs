@@ -60,8 +60,20 @@ impl Enrolment {
     }
 }
 
+fn already_used() -> OpError {
+    OpError::new(
+        ErrorKind::Conflict,
+        "this invitation was already used. If that was not you, tell the treasurers",
+    )
+}
+
 pub(super) async fn begin_passkey(desk: &Desk, enrolment: Enrolment) -> Answer {
     let Invitation { name, .. } = enrolment.invitation(desk).await?;
+    let invitation = Digest::of(enrolment.code.as_bytes());
+    let token = digest_of_token(&enrolment.token)?;
+    if keys::all(&desk.papers)?.iter().any(|key| key.invitation == invitation && key.token != token) {
+        return Err(already_used());
+    }
     json_answer(&desk.party.creation_options(&name, &enrolment.text()?)?)
 }
 
@@ -78,8 +90,7 @@ pub(super) async fn accept(desk: &Desk, enrolment: Enrolment) -> Answer {
     let is_same =
         |key: &Key| key.token == token && passkeys::id_of(&key.passkey) == passkeys::id_of(&passkey);
     if earlier.as_ref().is_some_and(|earlier| !is_same(earlier)) {
-        let message = "this invitation was already used. If that was not you, tell the treasurers";
-        return Err(OpError::new(ErrorKind::Conflict, message));
+        return Err(already_used());
     }
     let is_new = earlier.is_none();
     let key = earlier.unwrap_or(Key { name, role, passkey, token, invitation, state: KeyState::New });

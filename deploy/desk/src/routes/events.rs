@@ -11,15 +11,20 @@ use axum::body::Body;
 use futures_util::{StreamExt, stream};
 use http::Method;
 use office::Backend;
+use payment::payout::store;
 use serde_json::{Value, json};
 use ticket::id::BuildId;
-use world::subject::PersonRole::Treasurer;
+use ticket::user::Login;
+use world::subject::PersonRole::{Support, Treasurer};
 
 use super::visit::{Answer, Named, Reasoned, Visit, json_answer};
 use crate::clerk::{self, Words};
 use crate::context::Desk;
 use crate::downloads::{self, Download};
 use crate::proposals::check_reason;
+
+const HOLDS_READ_MAX: usize = 500;
+const HELD_SHOWN_MAX: usize = 20;
 
 pub(super) async fn standing(visit: &Visit, build: BuildId) -> Answer {
     let desk = &visit.desk;
@@ -36,12 +41,16 @@ pub(super) async fn standing(visit: &Visit, build: BuildId) -> Answer {
         let terms = payouts.mandate.terms();
         json!({ "backend": terms.backend, "is_paused": payouts.mandate.paused.is_some(), "deadline_ms": terms.deadline_ms })
     });
+    let wait = next::wait(&details, unpaid);
+    let lists_held = wait.is_some() && Support <= visit.person.role;
+    let held = if lists_held { held_users(desk, build).await? } else { Vec::new() };
     let may_download = visit.has_passkey && visit.person.role == Treasurer;
     let files = if may_download { downloads::list(&desk.papers, build)? } else { Vec::new() };
     let describe = |Download { name, blob, made_ms, is_provisional }: Download| json!({ "name": name, "bytes": blob.bytes, "made_ms": made_ms, "is_provisional": is_provisional });
     let writing = desk.writing.lock().get(&build).cloned().filter(|_| may_download);
     json_answer(&json!({
-        "wait": next::wait(&details, unpaid),
+        "wait": wait,
+        "held": held,
         "remains": {
             "unreleased_fen": remains.unreleased,
             "to_pay_by_hand_fen": remains.to_pay_by_hand,
@@ -52,6 +61,17 @@ pub(super) async fn standing(visit: &Visit, build: BuildId) -> Answer {
         "is_writing": matches!(writing, Some(None)),
         "writing_error": writing.flatten(),
     }))
+}
+
+/// Lists the first of the held users to whom money is owed.
+async fn held_users(desk: &Desk, build: BuildId) -> Result<Vec<Login>> {
+    let kv = desk.remote.kv();
+    let doing = "reading the holds";
+    let mut ids = store::held(kv, build).await.context(ErrorKind::Unavailable, doing)?;
+    ids.truncate(HOLDS_READ_MAX);
+    let purses = store::purses(kv, &ids).await.context(ErrorKind::Unavailable, doing)?;
+    let owing = purses.into_iter().flatten().filter(|purse| !purse.sums().owed.is_zero());
+    Ok(owing.take(HELD_SHOWN_MAX).map(|purse| purse.release.login).collect())
 }
 
 /// Returns the directory of a build with its records, if the store has it.

@@ -17,6 +17,8 @@ use world::subject::PersonRole;
 use super::layout::DevDir;
 
 const TOKEN_DAYS: u32 = 7;
+/// With fewer, the office would warn at once that their access expires.
+const TREASURER_DAYS: u32 = 365;
 const TREASURERS: [&str; 2] = ["ada", "bob"];
 
 fn connect(cluster: Cluster) -> Result<Connected> {
@@ -27,8 +29,8 @@ fn connect(cluster: Cluster) -> Result<Connected> {
 /// Invites a person, and returns the code.
 async fn send_invitation(connected: &Connected, name: &str, role: PersonRole) -> Result<String> {
     let code = new_code()?;
-    let request =
-        InviteRequest { name: name.to_owned(), role, days: TOKEN_DAYS, code: Digest::of(code.as_bytes()) };
+    let days = if role == PersonRole::Treasurer { TREASURER_DAYS } else { TOKEN_DAYS };
+    let request = InviteRequest { name: name.to_owned(), role, days, code: Digest::of(code.as_bytes()) };
     let _: Invitation =
         connected.call_any(|_| false, Method::POST, "/v1/invitations", json_body(&request)?).await?;
     Ok(code)

@@ -93,8 +93,13 @@ fn summary(overview: &Overview, language: Language) -> Vec<Block> {
     let planned = overview.planned.total();
     let event = &manifest.event;
     let edition = manifest.edition();
-    let mut about = language
-        .pick(format!("Event {event}, build {edition}."), format!("活动编号 {event}，构建 {edition}。"));
+    let is_sketch = manifest.files.iter().all(|file| file.entry.size_bytes == 0);
+    let mut about = if is_sketch {
+        language.pick(format!("Event {event}."), format!("活动编号 {event}。"))
+    } else {
+        language
+            .pick(format!("Event {event}, build {edition}."), format!("活动编号 {event}，构建 {edition}。"))
+    };
     if let Some(limit) = manifest.user_limits().event.map(grouped) {
         about += &language
             .pick(format!(" Packets per user: at most {limit}."), format!("每位用户最多 {limit} 个红包。"));

@@ -166,6 +166,11 @@ impl Guard {
             return Ok(Json(true).into_response());
         }
         self.sign_ins.lock().remove(&secret);
+        // An entry would read as if the requester had left.
+        if !caller.is_personal {
+            sign_ins::end(&*self.kv, secret).await?;
+            return Ok(Json(true).into_response());
+        }
         let kv = Arc::clone(&self.kv);
         let work = move |_: Call| async move {
             sign_ins::end(&*kv, secret).await?;
