@@ -1,13 +1,15 @@
 //! Finance runs an event in the treasury's office, on a real cluster.
 
 mod guards;
+mod in_chromium;
+mod person;
 mod staff;
 mod workbook;
 
 use serde_json::{Value, json};
 use tests::{DevCluster, eventually, within};
 
-use self::staff::{COMMAND_WITHIN, Staff, cluster, of_event, restart_treasury, win};
+use self::staff::{COMMAND_WITHIN, Staff, cluster, kill_treasury, of_event, win};
 use self::workbook::{BUDGET_FEN, SPONSOR};
 
 const PACKET_FEN: u64 = 200;
@@ -90,7 +92,8 @@ fn a_treasury_that_has_lost_its_disk_goes_on_with_a_launch_and_keeps_the_files()
     eventually("the launch has begun", || {
         Some(bob.get(&launching)["progress"].take()).filter(Value::is_object)
     });
-    restart_treasury(&mut cluster);
+    kill_treasury(&cluster);
+    cluster.up_again();
     bob.until(&launching, "done");
     assert_eq!(cluster.json("event list")["events"].as_array().map(Vec::len), Some(1));
 

@@ -24,14 +24,13 @@ pub fn cluster(more: &[&str]) -> DevCluster {
     DevCluster::up_in(dir, &[&words, more].concat())
 }
 
-/// Ends the treasury as a power cut would, and starts it again.
-pub fn restart_treasury(cluster: &mut DevCluster) {
+/// Ends the treasury as a power cut would.
+pub fn kill_treasury(cluster: &DevCluster) {
     let pid = cluster.json("dev status")["treasury"]["pid"].to_string();
     run(Command::new("kill").args(["-KILL", &pid])).expect(0);
     eventually("the treasury has ended", || {
         cluster.json("dev status")["treasury"]["pid"].is_null().then_some(())
     });
-    cluster.up_again();
 }
 
 /// Has a user win and open a packet.

@@ -34,6 +34,13 @@ impl Workbook {
         &mut self.0.iter_mut().find(|(name, _)| name == sheet).expect(sheet).1
     }
 
+    /// Returns the cells of all sheets.
+    pub fn text(&self) -> String {
+        let cells: Vec<&str> =
+            self.0.iter().flat_map(|(_, rows)| rows).flatten().map(String::as_str).collect();
+        cells.join("|")
+    }
+
     /// Replaces the first cells of a row. The header is row 1.
     pub fn type_row(&mut self, sheet: &str, number: usize, cells: &str) {
         let row = &mut self.rows(sheet)[number - 1];
