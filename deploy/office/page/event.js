@@ -85,8 +85,9 @@ export const nameOf = (/** @type {Summary} */ { name, event, build }) => name ??
  */
 export function eventTitle(event, all, buttons) {
   const { state, timezone } = event;
+  // An option that the reader once chose ignores `selected`, so the id has the chosen one built anew.
   const options = all.map((other) =>
-    element('option', { value: other.build, selected: other.build === event.build ? '' : null }, nameOf(other)));
+    element('option', { value: other.build, ...(other.build === event.build && { id: 'chosen', selected: '' }) }, nameOf(other)));
   const isToCome = state === 'open' && event.now_ms < (event.start_ms ?? 0);
   return element('div.title', { id: 'event-title' },
     element('div', {},

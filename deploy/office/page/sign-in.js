@@ -34,12 +34,16 @@ export async function begin(secret) {
 export async function signInByToken(token) {
   // A header cannot carry other characters.
   if (!/^[!-~]+$/.test(token)) throw new Refusal('signed_out');
-  const { secret } = await change('office/sign-in', {}, { bearer: token }).catch((refusal) => {
-    // A sign-in is a write, and operators need their console most when the cluster cannot write.
-    if (['unavailable', 'unknown'].includes(refusal.code)) return { secret: token };
-    throw refusal;
+  const answer = await change('office/sign-in', {}, { bearer: token }).catch((refusal) => {
+    if (!['unavailable', 'unknown'].includes(refusal.code)) throw refusal;
   });
-  await begin(secret);
+  if (answer) return begin(answer.secret);
+  // A sign-in is a write, and operators need their console most when the cluster cannot write.
+  await begin(token).catch(() => {
+    session.forget();
+    // The treasury takes only sign-ins, so its refusal says nothing about the token.
+    throw new Refusal('unavailable');
+  });
 }
 
 /** Goes on with the tab's sign-in after a reload. Throws the cause if the tab was signed out. */
