@@ -9,6 +9,8 @@ import { mayInstruct } from './formats.js';
 /** @import { EventDetails, Summary } from '../../office/page/types.js' */
 /** @import { Case, Dossier, Standing } from './types.js' */
 
+const EARLIER_MAX = 3;
+
 export const books = {
   /** @type {Summary[] | null} The newest first. */
   events: null,
@@ -40,6 +42,13 @@ export async function loadBuild(build) {
 export async function loadEvent() {
   books.events = (await read('v1/events')).events;
   if (shownBuild()) await loadBuild(shownBuild());
+}
+
+/** Reads the latest earlier events once, because their money may be open while the next event runs. */
+export async function loadEarlier() {
+  const earlier = (books.events ?? []).slice(1, 1 + EARLIER_MAX).filter(({ build, state }) => state !== 'deleted' && !books.shown[build]);
+  // Choosing such an event reads it again, and shows the error.
+  await Promise.allSettled(earlier.map(({ build }) => loadBuild(build)));
 }
 
 export async function loadCases() {

@@ -45,7 +45,9 @@ async function sendPasskey() {
 async function fetchCreationOptions() {
   enrolment ??= { token: randomHex(TOKEN_BYTES) };
   creationOptions = await read('desk/passkey/begin', enrolmentBody()).catch((refusal) => {
-    throw refusal.code === 'not_found' ? new Refusal('altered_link') : refusal;
+    if (['not_found', 'conflict'].includes(refusal.code)) visit.invitation = null;
+    if (refusal.code === 'not_found') throw new Refusal('altered_link');
+    return explainInvitation(refusal);
   });
   return /** @type {Options} */ (creationOptions);
 }

@@ -8,7 +8,7 @@ import { SLOW_ANSWER_WITHIN_MS, change, read } from '../../office/page/api.js';
 import { SHORT_ID_DIGITS } from '../../office/page/approvals.js';
 import { failure } from '../../office/page/failures.js';
 import { stepItem, warnings } from '../../office/page/figures.js';
-import { badge, button, callout, fact, form, moment, reasonField, sayCode, zoneOf } from '../../office/page/parts.js';
+import { badge, button, buttonFor, callout, fact, form, moment, part, reasonField, save, sayCode, zoneOf } from '../../office/page/parts.js';
 import { planParts } from '../../office/page/plan.js';
 import { books, isUnderWay, isWaitingFinish, loadBuild, loadCases, noteDecision, stepsOf } from './books.js';
 import { baseName, mayInstruct, optional, size } from './formats.js';
@@ -35,8 +35,13 @@ let intent = null;
 const unknown = new Set();
 
 export const headingOf = (/** @type {Case} */ { action }) => sayCode('step', stepsOf(action.kind)[0]);
-const stateBadge = (/** @type {Case} */ { state }) => badge(TONES[state] ?? 'plain', sayCode('instruction', state));
 const listed = (/** @type {string} */ id) => books.cases?.find((it) => it.id === id);
+
+/** @param {Case} instruction */
+function stateBadge({ state, declined, asked_by }) {
+  const shown = state === 'declined' && declined?.by === asked_by ? 'withdrawn' : state;
+  return badge(TONES[shown] ?? 'plain', sayCode('instruction', shown));
+}
 
 /** Says what the treasury is doing for an instruction that runs. */
 export function stepOf(/** @type {Case} */ { progress }) {
@@ -79,14 +84,14 @@ function status(instruction, person) {
   const { state, progress, declined, timezone, asked_by, action } = instruction;
   // The message of a wait only advises commands, whose work the first tab offers.
   const error = progress?.error && { ...progress.error, ...(isWaitingFinish(instruction) && { message: '' }) };
-  const toProgress = element('a', { id: 'to-progress', href: `#progress/${action.build ?? ''}` }, say('see_progress'));
+  const toProgress = () => element('a', { id: 'to-progress', href: `#progress/${action.build ?? ''}` }, say('see_progress'));
   const texts = {
     proposed: asked_by === person.name && callout('warn', element('b', {}, say('not_sent_yet')), say('check_then_confirm')),
     running: callout('good', element('b.busy', {}, stepOf(instruction)), say('may_close')),
-    postponed: [error && failure(error, { tone: 'warn', timezone }), element('p.muted', {}, say('tries_again'), isWaitingFinish(instruction) && toProgress)],
+    postponed: [error && failure(error, { tone: 'warn', timezone }), element('p.muted', {}, say('tries_again'), isWaitingFinish(instruction) && toProgress())],
     awaits_approval: callout('warn', say('goes_beyond')),
     failed: [error && failure(error, { timezone }), element('p.muted', {}, say('after_failure'))],
-    done: callout('good', element('b', {}, sayCode('carried_out', action.kind, say('carried_out'))), toProgress),
+    done: callout('good', element('b', {}, sayCode('carried_out', action.kind, say('carried_out'))), toProgress()),
     expired: callout('plain', say('error.request_expired')),
     declined: declined && callout('bad', say(declined.by === asked_by ? 'withdrawn_by' : 'declined_by', declined.by, declined.reason)),
     waiting: asked_by === person.name && callout('warn', say('sent_to_colleague')),
@@ -126,11 +131,18 @@ function decision(instruction, person) {
   ];
 }
 
-/** @param {Dossier} dossier */
-function fileNames({ files }) {
-  const names = files.slice(0, FILES_NAMED_MAX).map(({ name, bytes, by }) => say('uploaded_file', baseName(name), size(bytes), by));
-  const rest = files.length > FILES_NAMED_MAX ? [say('more_files', files.length - FILES_NAMED_MAX)] : [];
-  return files.length > 0 && element('dl', {}, fact('files', [...names, ...rest].join(' · ')));
+/**
+ * Lists the uploaded files as they were at the request, with the workbook and a bank's files first.
+ * @param {Dossier} dossier
+ */
+function uploads({ files, can_download }) {
+  const ordered = [...files].sort((one, other) => Number(Boolean(other.slot)) - Number(Boolean(one.slot)));
+  const items = ordered.slice(0, FILES_NAMED_MAX).map(({ name, slot, bytes, by }, at) => {
+    const label = say('uploaded_file', slot ? baseName(name) : name, size(bytes), by);
+    return can_download ? buttonFor({ id: `fetch-${slot ?? at}`, action: 'fetch', value: name }, `↓ ${label}`, 'quiet') : element('span', {}, label);
+  });
+  const rest = files.length > FILES_NAMED_MAX && element('small', {}, say('more_files', files.length - FILES_NAMED_MAX));
+  return files.length > 0 && part('uploads', null, element('div.buttons', {}, items, rest));
 }
 
 /**
@@ -156,8 +168,8 @@ function card(instruction, person) {
     element('ol.steps', {}, terms.steps.map((step) => stepItem(step, timezone, false))),
     planParts(terms, 'workbook'),
     instruction.previews && previews(instruction.previews),
-    fileNames(instruction),
-    element('small', {}, say('signed_terms', zoneOf(timezone))),
+    uploads(instruction),
+    element('small', {}, instruction.sketch && say('about_sketch'), say('signed_terms', zoneOf(timezone))),
     controls.length > 0 && element('div.decision', {}, controls));
 }
 
@@ -203,6 +215,9 @@ export const instructions = {
   },
   actions: {
     preview: (_, name) => choosePreview(name),
+    async fetch(id, name) {
+      save(baseName(name), await read(`desk/instructions/${id}/download`, { name }, { ...SLOW, wantsFile: true }));
+    },
     approve() { intent = 'approve'; },
     decline() { intent = 'decline'; },
     withdraw() { intent = 'withdraw'; },

@@ -11,7 +11,7 @@ import { button, save } from '../../office/page/parts.js';
 import { inbox } from '../../office/page/requests.js';
 import { users } from '../../office/page/users.js';
 import { deskEntrance } from './entrance.js';
-import { language } from './formats.js';
+import { hasPasskey, language, needsPasskey } from './formats.js';
 import { instructions } from './instructions.js';
 import { extendApprovals, pastApprovals } from './node-requests.js';
 import { people } from './people.js';
@@ -21,7 +21,7 @@ import { MONEY_WORDS } from './words-money.js';
 import { REQUEST_WORDS } from './words-requests.js';
 import { WORDS } from './words.js';
 
-/** @import { Summary } from '../../office/page/types.js' */
+/** @import { Summary, View } from '../../office/page/types.js' */
 
 /** @type {Summary | null} The event that the tab has last drawn. */
 let drawn = null;
@@ -37,11 +37,15 @@ event.actions.export_figures = async () => {
   save(name, await read(`desk/events/${drawn.build}/figures`, { language: language() }, { wantsFile: true, withinMs: SLOW_ANSWER_WITHIN_MS }));
 };
 
+const merged = inbox([approvals, pastApprovals, instructions]);
+/** @type {View} A token shows only the nodes' requests, so the inbox must not look complete. */
+const requests = { ...merged, draw: (person) => [!hasPasskey() && needsPasskey('requests'), ...merged.draw(person)] };
+
 session.identityPath = 'desk/me';
 extendApprovals();
 start({
   entrance: deskEntrance,
   banner,
-  views: { progress, prepare, requests: inbox([approvals, pastApprovals, instructions]), event, users, people, journal, cluster },
+  views: { progress, prepare, requests, event, users, people, journal, cluster },
   words: [WORDS, REQUEST_WORDS, MONEY_WORDS],
 });

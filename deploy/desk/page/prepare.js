@@ -14,7 +14,7 @@ import { go, place, redraw, reread } from '../../office/page/place.js';
 import { planParts } from '../../office/page/plan.js';
 import { books } from './books.js';
 import { baseName, hasPasskey, language, mayInstruct, needsPasskey, optional, section, size, worded } from './formats.js';
-import { choosePreview, detailsOf, previews } from './sketch.js';
+import { choosePreview, detailsOf, lateSlots, previews } from './sketch.js';
 import { checkSizes, filesIn, newDraft, pathOf, propose, upload } from './uploads.js';
 
 /** @import { Person, View } from '../../office/page/types.js' */
@@ -185,7 +185,7 @@ function request(plan, person) {
       field('remark', { name: 'reason', required: null, maxlength: REASON_CHARS_MAX }),
     ]);
   };
-  return section(`ask-${kind}`, null, content());
+  return section(`ask-${kind}`, null, optional(!event && !isUsed && lateSlots(plan)), content());
 }
 
 /** @param {Sketch} plan */

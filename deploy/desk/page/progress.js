@@ -6,11 +6,11 @@ import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
 import { change, hasRole } from '../../office/page/api.js';
 import { approvals } from '../../office/page/approvals.js';
-import { eventTitle } from '../../office/page/event.js';
-import { badge, buttonFor, moment, money, nothing, sayCode, stat } from '../../office/page/parts.js';
+import { eventTitle, nameOf } from '../../office/page/event.js';
+import { badge, buttonFor, callout, moment, money, nothing, sayCode, stat } from '../../office/page/parts.js';
 import { go } from '../../office/page/place.js';
 import { selected } from '../../office/page/requests.js';
-import { books, isUnderWay, loadCases, loadEvent, noteDecision, shownBuild, shownEvent } from './books.js';
+import { books, isUnderWay, loadCases, loadEarlier, loadEvent, noteDecision, shownBuild, shownEvent } from './books.js';
 import { downloadActions, downloads, ordersButton } from './downloads.js';
 import { mayInstruct, needsPasskey, optional, section } from './formats.js';
 import { PHASES, nextStep, phaseOf, wordsOf } from './next.js';
@@ -100,7 +100,7 @@ function sums({ event, standing: { payouts } }) {
  * Lists the steps that the event allows now.
  * @param {{ event: EventDetails, standing: Standing }} shown
  */
-function steps({ event, standing: { payouts, remains } }) {
+function steps({ event, standing: { payouts } }) {
   const { state, now_ms, build } = event;
   const isFinishing = books.cases?.some((it) => it.action.kind === 'finish' && it.action.build === build && (it.state === 'waiting' || isUnderWay(it)));
   const canPay = payouts && !payouts.is_paused && !['deleting', 'deleted'].includes(state);
@@ -113,7 +113,6 @@ function steps({ event, standing: { payouts, remains } }) {
     import: byFile,
     close_orders: isLate && isOwing && payouts.backend !== 'file',
     lapse: isLate && isOwing,
-    paid_by_hand: remains.to_pay_by_hand_fen > 0,
     resume_payouts: payouts?.is_paused,
   };
   const kinds = Object.entries(ofTreasurers).filter(([, isAllowed]) => isAllowed && mayInstruct()).map(([kind]) => kind);
@@ -121,6 +120,18 @@ function steps({ event, standing: { payouts, remains } }) {
   const controls = kinds.map((kind) => buttonFor({ id: `ask_${kind}`, action: 'ask', value: kind }, say(`ask.${kind}`)));
   if (['open', 'paused'].includes(state)) controls.unshift(buttonFor({ id: 'to_amend', action: 'follow', value: '#prepare' }, say('ask.amend')));
   return controls.length > 0 && section('steps', null, element('div.buttons', {}, controls));
+}
+
+/**
+ * Points to the other events whose money is not settled.
+ * @param {Person} person
+ */
+function unsettled(person) {
+  const others = (books.events ?? []).slice(1).filter(({ build }) => build !== shownBuild());
+  const isOpen = (/** @type {string} */ build) =>
+    books.shown[build] && phaseOf({ person, shown: books.shown[build], isNewest: false, cases: null, requests: [] }) !== 'end';
+  return others.filter(({ build }) => isOpen(build)).map((event) =>
+    callout('warn', element('a', { id: `unsettled-${event.build}`, href: `#progress/${event.build}` }, say('unsettled', nameOf(event)))));
 }
 
 /** @type {Banner} */
@@ -154,14 +165,14 @@ export const banner = {
 export const progress = {
   role: 'marketing',
   everyMs: EVERY_MS,
-  loaders: [...banner.loaders, loadRefunds],
+  loaders: [...banner.loaders, loadRefunds, loadEarlier],
   enter: closeForm,
   draw(person) {
     const facts = known(person);
     if (!facts) return [nothing('loading')];
     const { shown } = facts;
     return [
-      optional(shown && eventTitle(shown.event, books.events ?? [], [])),
+      optional(shown && eventTitle(shown.event, books.events ?? [], []), unsettled(person)),
       nextCard(nextStep(facts), phaseOf(facts)),
       optional(hasRole('treasurer') && !mayInstruct() && needsPasskey('requests'), wishForm()),
       ...(shown ? [sums(shown), refunds(), steps(shown), mayInstruct() && downloads(shown)] : []),

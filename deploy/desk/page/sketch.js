@@ -4,6 +4,7 @@
 
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
+import { callout } from '../../office/page/parts.js';
 import { language } from './formats.js';
 
 /** @import { Details, Figure } from '../../office/page/types.js' */
@@ -25,6 +26,20 @@ export function detailsOf({ card, inputs, name, timezone }) {
   const relabel = (figure) => ({ ...figure, source: 'workbook' });
   const steps = card.steps.map(({ kind, figures }) => ({ kind, figures: figures.filter(({ name }) => !NEEDLESS.includes(name)).map(relabel) }));
   return { ...card, steps, event: { id: inputs.event, name, timezone } };
+}
+
+/**
+ * Warns of the slots that have begun or are over, by the reader's clock. The treasury launches no plan with a slot that
+ * is over.
+ * @param {Sketch} sketch
+ */
+export function lateSlots({ card }) {
+  const now = Date.now();
+  const begun = (card.plan?.slots ?? []).filter(({ start_ms }) => start_ms <= now);
+  const over = begun.filter(({ end_ms }) => end_ms <= now);
+  const names = (over.length > 0 ? over : begun).map(({ id }) => id).join(', ');
+  if (begun.length === 0) return null;
+  return callout(over.length > 0 ? 'bad' : 'warn', element('b', { id: 'late-slots' }, say(over.length > 0 ? 'slots_over' : 'slots_begun', names)));
 }
 
 /** @param {string} name Empty to forget the choice. */

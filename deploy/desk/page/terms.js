@@ -8,12 +8,13 @@ import { say } from '../../monitor/src/console/words.js';
 import { callout, moment } from '../../office/page/parts.js';
 import { books, stepsOf } from './books.js';
 import { baseName } from './formats.js';
-import { detailsOf } from './sketch.js';
+import { detailsOf, lateSlots } from './sketch.js';
 
 /** @import { Details, Figure } from '../../office/page/types.js' */
 /** @import { Case, Dossier, Tally } from './types.js' */
 
 const DIGEST_DIGITS = 16;
+const USERS_NAMED_MAX = 50;
 /** @type {Record<string, Record<string, string> | undefined>} For each action, the dry run's tallies by their figures' names. */
 const TALLIES = {
   export: { repeated: 'repeated', not_repeated: 'not_repeated', held_users: 'held', without_account: 'without_account', below_minimum: 'below_minimum', deferred: 'deferred', with_payers: 'with_payers', left_out: 'stopped' },
@@ -35,7 +36,7 @@ const eventOf = (/** @type {Case} */ { action }) => books.shown[action.build ?? 
 function signedFigures(instruction) {
   const { action, wish } = instruction;
   const { delay_ms, grace_ms, orders, purses, file, part, fen } = action;
-  if (action.kind === 'launch') return [chosen('delay', typeof delay_ms === 'number' ? { span_ms: delay_ms } : { text: say('paid_afterwards') })];
+  if (action.kind === 'launch') return [typeof delay_ms === 'number' ? chosen('delay', { span_ms: delay_ms }) : booked('way', { text: 'by_hand' })];
   if (action.kind === 'finish') return [chosen('grace', typeof grace_ms === 'number' ? { span_ms: grace_ms } : { text: say('as_planned') })];
   if (orders) return [booked('orders', orders), ...(action.kind === 'export' ? [chosen('format', { text: wish.as_csv ? 'CSV' : 'Excel' })] : [])];
   if (purses) return [booked('lapsing', purses)];
@@ -96,12 +97,16 @@ export function cutSlots(build) {
 export function cautions({ action, state, sketch, preview, files }) {
   const isUndecided = ['proposed', 'waiting'].includes(state);
   const notes = [...(sketch?.notes ?? []), ...(preview?.list?.warnings ?? [])];
+  const lacking = (preview?.without_account?.first ?? []).map((/** @type {{ user_id: string }} */ purse) => purse.user_id);
+  const unnamed = lacking.length > USERS_NAMED_MAX ? ' …' : '';
   const payees = files.find(({ slot }) => slot === 'payees');
   return [
+    action.kind === 'launch' && sketch && (isUndecided || state === 'failed') && lateSlots(sketch),
     action.kind === 'finish' && isUndecided && cutSlots(action.build),
     action.kind === 'finish' && isUndecided && action.grace_ms === 0 && callout('warn', say('risk.no_grace')),
     action.kind === 'export' && callout('warn', say('only_once')),
     payees && isUndecided && callout('warn', say('risk.payees', baseName(payees.name))),
+    lacking.length > 0 && callout('warn', say('lack_accounts', lacking.slice(0, USERS_NAMED_MAX).join(', ') + unnamed)),
     notes.length > 0 && callout('warn', element('b', {}, say('notes')), element('ul', { lang: 'en' }, notes.map((note) => element('li', {}, note)))),
   ];
 }

@@ -3,6 +3,7 @@
 // Invariant: if one of the chosen files is too large, none is sent.
 
 import { Refusal, SLOW_ANSWER_WITHIN_MS, change } from '../../office/page/api.js';
+import { sayCode } from '../../office/page/parts.js';
 import { go } from '../../office/page/place.js';
 import { noteDecision } from './books.js';
 import { MEGABYTE, size } from './formats.js';
@@ -61,7 +62,7 @@ export async function propose(wish, draft, fields) {
   const proposal = await change('desk/instructions', { wish, draft, reason }, { withinMs: SLOW_ANSWER_WITHIN_MS }).catch((refusal) => {
     // A proposal changes nothing, so an unknown outcome does not matter.
     if (refusal.code === 'unknown') throw new Refusal('unavailable', refusal);
-    refusal.step = wish.kind === 'import' && refusal.code === 'bad_request' ? 'import' : 'propose';
+    refusal.step = sayCode(`error.${wish.kind}`, refusal.code, '') ? wish.kind : 'propose';
     throw refusal;
   });
   noteDecision(proposal);

@@ -90,9 +90,10 @@ export const MONEY_WORDS = {
   'next.deleted': ['This event was deleted', '该活动已删除'],
   'next.deleted.detail': ['Its packets and payments are only in its archive.', '红包与付款记录仅存于归档文件。'],
 
+  unsettled: ['The earlier event “{0}” still has money to settle →', '此前的活动“{0}”还有款项未处理完 →'],
   held_users: ['On hold: {0}', '被暂缓的用户：{0}'],
   held_in_journal: ['To see who is on hold, a treasurer filters the journal for “hold”.', '财务可在“日志”页筛选“暂缓”，查看涉及哪些用户。'],
-  'stage.refunded': ['Finished', '已清算'],
+  'stage.refunded': ['Books closed', '已清算'],
 
   'do.hurry': ['Go on now', '立即继续'],
   'do.prepare': ['Prepare an event', '去准备活动'],

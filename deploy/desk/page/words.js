@@ -31,6 +31,8 @@ export const WORDS = {
 
   'error.unavailable': ['The treasury or the cluster does not answer. Try again in a moment. If that lasts, tell an operator.', '财务服务或集群暂无应答，请稍后重试。如持续出现，请联系运维。'],
   'error.needs_passkey': ['This needs a sign-in with your passkey. If you have none, ask a treasurer for a new invitation.', '此操作需要用通行密钥登录。如果还没有通行密钥，请让财务重新邀请你。'],
+  'error.sign_in.unavailable': ['The treasury cannot sign you in now. Try again later, or use your token at a node’s office.', '财务服务暂时无法完成登录。请稍后重试，或用令牌登录节点的工作台。'],
+  'error.accept_by_passkey.unknown': ['No answer came. Press the button again: it sends the same passkey.', '未收到应答。请再点一次按钮，不会重复创建通行密钥。'],
   'error.altered_link': ['This link is incomplete. Copy all of it into the address bar, or ask for a new one.', '邀请链接不完整。请把完整的链接复制到地址栏，或重新索取。'],
   'error.passkey_cancelled': ['The passkey was not used: you cancelled, the time ran out, or this device does not have it. Try again.', '未完成通行密钥验证：可能是已取消、已超时，或这台设备上没有你的通行密钥。请重试。'],
   'error.passkey_unsupported': ['This browser has no passkeys. Open the link in a current Chrome, Edge, Safari or Firefox, and not inside a chat app.', '当前浏览器不支持通行密钥。请用新版 Chrome、Edge、Safari 或 Firefox 打开，不要在微信、钉钉等应用内打开。'],
@@ -93,6 +95,8 @@ export const WORDS = {
   open_preview: ['Open in a new window', '在新窗口中打开'],
   'hand_over.launch': ['Your part is done. Send this draft’s link to a treasurer, who requests the launch.', '草稿已就绪。请把本页链接发给财务，由财务申请启动。'],
   'hand_over.amend': ['This workbook belongs to the running event. If you have changed it, send this draft’s link to a treasurer, who requests the amendment.', '这份工作簿属于进行中的活动。如有修改，请把本页链接发给财务，由财务申请变更。'],
+  slots_over: ['These slots are over, so the event cannot be launched: {0}. Correct the workbook’s timetable, and upload it again.', '以下场次的时间已过，活动无法启动：{0}。请修改工作簿的时间表后重新上传。'],
+  slots_begun: ['These slots have begun, so their packets go out as soon as the event is launched: {0}.', '以下场次已到开始时间，活动一启动就会发放红包：{0}。'],
   already_asked: ['{0} has made such a request, and it is still open.', '{0} 已提交同类申请，尚未处理完。'],
   other_running: ['“{0}” is still running, and has to be finished first. To amend it instead, give this workbook its event id.', '“{0}”还在进行，须先结束才能启动新活动。如果是要变更它，请在工作簿中填写它的活动编号。'],
   about_launch: ['Once the launch is approved, the slots begin at their times, and winners’ money is released for payment during the event.', '申请获批后，各场次将按时间表自动开始，中奖款在活动期间自动放款。'],
