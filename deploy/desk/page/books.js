@@ -2,12 +2,12 @@
 //
 // Invariant: a list that was asked for before a decision never replaces that decision's answer.
 
-import { read } from '../../office/page/api.js';
-import { place } from '../../office/page/place.js';
+import { SLOW_ANSWER_WITHIN_MS, read } from '../../office/page/api.js';
+import { place, redraw } from '../../office/page/place.js';
 import { mayInstruct } from './formats.js';
 
 /** @import { EventDetails, Summary } from '../../office/page/types.js' */
-/** @import { Case, Dossier, Standing } from './types.js' */
+/** @import { Case, Dossier, Refund, Refunds, Standing } from './types.js' */
 
 const EARLIER_MAX = 3;
 
@@ -20,6 +20,8 @@ export const books = {
   cases: null,
   /** @type {Record<string, (Case & Dossier & { readMs: number }) | undefined>} By id. */
   dossiers: {},
+  /** @type {Record<string, Refund | null | undefined>} By an instruction's id. `null` while it is read, or if it cannot be. */
+  refunds: {},
 };
 
 let decisions = 0;
@@ -51,6 +53,26 @@ export async function loadEarlier() {
   await Promise.allSettled(earlier.map(({ build }) => loadBuild(build)));
 }
 
+/**
+ * @param {string} build
+ * @returns {Promise<Refunds>}
+ */
+export function readRefunds(build) {
+  return read(`desk/events/${build}/refunds`, {}, { withinMs: SLOW_ANSWER_WITHIN_MS });
+}
+
+/**
+ * Reads once what is due to the sponsor whom an instruction names.
+ * @param {Case} instruction
+ */
+export async function loadRefund({ id, action: { build, part } }) {
+  if (!build || !part || id in books.refunds) return;
+  books.refunds[id] = null;
+  const answer = await readRefunds(build).catch(() => null);
+  books.refunds[id] = answer?.sponsors.find(({ sponsor_id }) => sponsor_id === part.sponsor_id) ?? null;
+  redraw();
+}
+
 export async function loadCases() {
   if (!mayInstruct()) return;
   const before = decisions;
@@ -68,6 +90,8 @@ export function noteDecision(answer) {
   const others = (books.cases ?? []).filter(({ id }) => id !== answer.id);
   if (answer.confirmed.length > 0) books.cases = [answer, ...others].sort((one, other) => other.asked_ms - one.asked_ms);
 }
+
+export const isUndecided = (/** @type {Case} */ { state }) => ['proposed', 'waiting'].includes(state);
 
 /** Returns true if the treasury has work with an instruction. */
 export const isUnderWay = (/** @type {Case} */ { state }) => ['running', 'postponed', 'awaits_approval'].includes(state);

@@ -10,7 +10,7 @@ import { failure } from '../../office/page/failures.js';
 import { stepItem, warnings } from '../../office/page/figures.js';
 import { badge, button, buttonFor, callout, fact, form, moment, part, reasonField, save, sayCode, zoneOf } from '../../office/page/parts.js';
 import { planParts } from '../../office/page/plan.js';
-import { books, isUnderWay, isWaitingFinish, loadBuild, loadCases, noteDecision, stepsOf } from './books.js';
+import { books, isUndecided, isUnderWay, isWaitingFinish, loadBuild, loadCases, loadRefund, noteDecision, stepsOf } from './books.js';
 import { baseName, mayInstruct, optional, size } from './formats.js';
 import { sign } from './passkey.js';
 import { choosePreview, previews } from './sketch.js';
@@ -110,7 +110,7 @@ function decision(instruction, person) {
   const isOpen = ['waiting', 'failed'].includes(state) || (isUnderWay(instruction) && canStop);
   if (isOpen && (intent === 'decline' || intent === 'withdraw')) {
     const limit = state !== 'waiting' && callout('warn', say('done_stays'));
-    return [form(`confirm_${intent}`, [limit, reasonField()], button('cancel'))];
+    return [form(`confirm_${intent}`, [limit, reasonField({}, 'decline_reason')], button('cancel'))];
   }
   if (state === 'proposed') {
     if (!isOwn) return [element('p.muted', {}, say('not_confirmed_by', asked_by))];
@@ -167,7 +167,7 @@ function card(instruction, person) {
     optional(cautions(instruction), warnings(terms)),
     element('ol.steps', {}, terms.steps.map((step) => stepItem(step, timezone, false))),
     planParts(terms, 'workbook'),
-    instruction.previews && previews(instruction.previews),
+    instruction.previews && previews(instruction.previews, action.kind === 'launch'),
     uploads(instruction),
     element('small', {}, instruction.sketch && say('about_sketch'), say('signed_terms', zoneOf(timezone))),
     controls.length > 0 && element('div.decision', {}, controls));
@@ -190,6 +190,9 @@ export const instructions = {
     }
     const build = books.dossiers[id]?.action.build;
     if (build && !books.shown[build]) await loadBuild(build);
+    const instruction = whole(id);
+    // The card is complete without it, and the statement is slow.
+    if (instruction && isUndecided(instruction)) void loadRefund(instruction);
   },
   entries() {
     return (books.cases ?? []).map((it) => ({

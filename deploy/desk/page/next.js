@@ -3,7 +3,7 @@
 // Invariant: every state has an answer, and one that needs a person names that person's role.
 
 import { say } from '../../monitor/src/console/words.js';
-import { moment, money, sayCode } from '../../office/page/parts.js';
+import { actor, moment, money, sayCode } from '../../office/page/parts.js';
 import { isUnderWay, isWaitingFinish } from './books.js';
 import { headingOf, stepOf } from './instructions.js';
 
@@ -27,6 +27,10 @@ const UNPAID = {
   lapse: { who: 'finance', ask: 'lapse' },
   extension: { who: 'finance', ask: 'export' },
 };
+
+const DECLINE_TOLD_FOR_MS = 24 * 3_600_000;
+/** @type {Record<string, string | undefined>} For actions without a form of their own, the step that asks for them. */
+const ASKED_AT = { launch: 'prepare', transferred: 'transfer', take_back: 'transfer' };
 
 /** @type {(label: string, id: string) => [string, string]} */
 const toRequest = (label, id) => [label, `#requests/${id}`];
@@ -113,6 +117,36 @@ function relatedCases({ shown, isNewest, cases }) {
 }
 
 /**
+ * Lists the instructions that a colleague has lately declined, and that nothing newer replaces.
+ * @param {Known} known
+ */
+function latelyDeclined(known) {
+  const { person, shown } = known;
+  const related = relatedCases(known);
+  const isRunning = ['open', 'paused'].includes(shown?.event.state ?? '');
+  return related.filter(({ id, state, action, asked_by, declined }) => {
+    if (state !== 'declined' || !declined || [asked_by, person.name].includes(declined.by)) return false;
+    const newest = related.find((it) => it.action.kind === action.kind && it.action.part?.sponsor_id === action.part?.sponsor_id);
+    const isMoot = action.kind === 'amend' ? !isRunning : Boolean(action.build) && phaseOf(known) === 'end';
+    return newest?.id === id && !isMoot && Date.now() - declined.at_ms < DECLINE_TOLD_FOR_MS;
+  });
+}
+
+/**
+ * Tells of a declined request in place of the event's step, unless that step needs a person for something else.
+ * @param {Known} known
+ * @param {Next} usual
+ * @returns {Next}
+ */
+function orDeclined(known, usual) {
+  const isIdle = ['nobody', 'users'].includes(usual.who);
+  const told = latelyDeclined(known).find(({ action: { kind } }) => isIdle || usual.ask === kind || usual.key === ASKED_AT[kind]);
+  if (!told?.declined) return usual;
+  const values = [headingOf(told), told.event_name, told.declined.by, told.declined.reason];
+  return { key: 'declined', who: 'finance', tone: 'bad', values, ask: usual.ask, link: toRequest('see_request', told.id) };
+}
+
+/**
  * @param {Known} known
  * @returns {Next}
  */
@@ -122,15 +156,15 @@ export function nextStep(known) {
   const forMe = cases?.find(({ state, asked_by }) => state === 'waiting' && asked_by !== person.name);
   if (forMe) return ofInstruction(forMe, person);
   const asked = requests.find(({ isOpen, asked_by }) => isOpen && asked_by !== person.name);
-  if (asked) return { key: 'approve', who: 'you', values: [asked.heading, asked.subject ?? '', asked.asked_by], link: toRequest('review', asked.id) };
+  if (asked) return { key: 'approve', who: 'you', values: [asked.heading, asked.subject ?? '', actor(asked.asked_by)], link: toRequest('review', asked.id) };
   const finish = related.find((it) => it.action.kind === 'finish' && isUnderWay(it));
   // A finish stays open for as long as winners are unpaid, and the event's standing then says what they wait for.
   const waitsForOthers = (/** @type {Case} */ it) => it === finish && it.state !== 'awaits_approval' && Boolean(shown?.standing.wait);
   const open = related.find((it) => (it.state === 'waiting' || isUnderWay(it)) && !waitsForOthers(it));
   const pressing = open ?? (related[0]?.state === 'failed' ? related[0] : undefined);
   if (pressing) return ofInstruction(pressing, person);
-  if (!shown) return { key: 'prepare', who: 'marketing', values: [], link: ['prepare', '#prepare'] };
-  return ofEvent(shown, cases ? Boolean(finish) : undefined);
+  if (!shown) return orDeclined(known, { key: 'prepare', who: 'marketing', values: [], link: ['prepare', '#prepare'] });
+  return orDeclined(known, ofEvent(shown, cases ? Boolean(finish) : undefined));
 }
 
 /**

@@ -46,6 +46,10 @@ const hasEnding = (/** @type {string} */ name, /** @type {string[]} */ endings) 
 /** Returns the running event whose plan has the same id. */
 const amended = (/** @type {Sketch} */ { inputs }) => running().find(({ event }) => event === inputs.event);
 const running = () => (books.events ?? []).filter(({ state }) => ['open', 'paused'].includes(state));
+/** Returns the event, running or past, that has a plan's id. */
+const namesake = (/** @type {Sketch} */ { inputs }) => books.events?.find(({ event }) => event === inputs.event);
+/** Returns the past event that has a plan's id, and so keeps it from being launched. */
+const pastOf = (/** @type {Sketch} */ plan) => (amended(plan) ? undefined : namesake(plan));
 
 async function loadHeads() {
   if (!draftId() && hasPasskey()) heads = await read('desk/drafts');
@@ -94,7 +98,7 @@ async function send(files) {
 /** @param {File[]} files The workbook and the brand's pictures. */
 function sendPlan(files) {
   const other = files.find(({ name }) => !hasEnding(name, [...WORKBOOKS, ...PICTURES]));
-  if (other) throw new Refusal('other_kind', { message: other.name });
+  if (other) throw new Refusal('other_kind', { fields: { file: other.name } });
   if (files.filter(({ name }) => hasEnding(name, WORKBOOKS)).length > 1) throw new Refusal('two_workbooks');
   return send(files.map((file) => ({ name: file.name, file })));
 }
@@ -121,11 +125,13 @@ function pageControls() {
 function overview() {
   const rows = (heads ?? []).map(({ id, workbook, made_by, made_ms }) =>
     [element('a', { id: `draft-${id}`, href: `#prepare/${id}` }, workbook ?? say('no_workbook')), made_by, moment(made_ms, undefined)]);
+  const [event] = running();
   return [
+    optional(event && callout('plain', element('b', { id: 'how-to-amend' }, say('to_amend', nameOf(event))), say('how_to_amend', event.event ?? ''))),
     element('div.pair', {},
       section('get-template', null, element('p.muted', {}, say('about_template')), element('div.buttons', {}, button('template', 'primary'))),
       section('new-draft', null, dropZone())),
-    rows.length > 0 && section('drafts', null, element('p.muted', {}, say('about_drafts')), table(['workbook', 'made_by', '#made_at'], rows)),
+    rows.length > 0 && section('drafts', null, table(['workbook', 'made_by', '#made_at'], rows)),
     !hasPasskey() && needsPasskey('drafts'),
   ];
 }
@@ -154,10 +160,13 @@ function findingItem({ cell, line, message, hint }) {
 function verdict(shown) {
   if (!shown) return section('check', null, element('p.busy', {}, sending || say('checking')));
   if (!shown.inspection) return section('check', null, callout('warn', say('upload_workbook')));
-  const { findings, warnings: doubts } = shown.inspection;
+  const { findings, warnings: doubts, plan } = shown.inspection;
   const isSound = findings.length === 0;
+  const past = isSound && plan && pastOf(plan);
+  if (past) return section('check', badge('plain', say('has_run')), callout('plain', element('b', {}, say('event_has_run', nameOf(past), plan.inputs.event)), say('needs_new_id')));
   return section('check', badge(isSound ? 'good' : 'bad', say(isSound ? 'sound' : 'unsound')),
     isSound ? callout('good', say('no_findings')) : callout('bad', element('b', {}, say('findings', findings.length)), say('fix_findings')),
+    isSound && plan && !amended(plan) && lateSlots(plan),
     !isSound && element('ul.findings.bad', { id: 'findings' }, findings.map(findingItem)),
     doubts.length > 0 && [callout('warn', say('doubts', doubts.length)), element('ul.findings.warn', { id: 'doubts' }, doubts.map(findingItem))]);
 }
@@ -170,14 +179,12 @@ function request(plan, person) {
   const event = amended(plan);
   const kind = event ? 'amend' : 'launch';
   const [other] = running();
-  const isUsed = !event && books.events?.some(({ event }) => event === plan.inputs.event);
   const pending = books.cases?.find(({ action, state }) => action.kind === kind && ['waiting', 'running', 'postponed'].includes(state));
   const content = () => {
-    if (isUsed) return callout('bad', say('error.event_id_used', plan.inputs.event));
     if (!hasRole('treasurer')) return [element('p', {}, say(`hand_over.${kind}`)), element('div.buttons', {}, button(hasCopied ? 'link_copied' : 'copy_link', 'primary'))];
     if (!mayInstruct()) return needsPasskey('requests');
     if (pending) return callout('warn', say('already_asked', pending.asked_by), element('a', { id: 'to-request', href: `#requests/${pending.id}` }, say('do.see_request')));
-    if (event) return form('amend', [element('p', {}, say('about_amend', nameOf(event))), reasonField({ name: 'reason' })]);
+    if (event) return form('amend', [element('p', {}, say('about_amend', nameOf(event))), reasonField({ name: 'reason' }, 'amend_reason')]);
     return form('launch', [
       other && callout('warn', say('other_running', nameOf(other))),
       element('p', {}, say(person.backend ? 'about_launch' : 'about_launch_by_hand')),
@@ -185,24 +192,26 @@ function request(plan, person) {
       field('remark', { name: 'reason', required: null, maxlength: REASON_CHARS_MAX }),
     ]);
   };
-  return section(`ask-${kind}`, null, optional(!event && !isUsed && lateSlots(plan)), content());
+  return section(`ask-${kind}`, null, content());
 }
 
 /** @param {Sketch} plan */
 function planCard(plan) {
   // The check has listed those, with their cells.
   const details = { ...detailsOf(plan), input_warnings: [] };
+  const whyNoSums = namesake(plan) && say(amended(plan) ? 'sums_in_request' : 'sums_in_event');
   return element('article.card.request', { id: 'plan' },
     element('div.title', {}, element('h2', {}, plan.name), element('small', {}, `${say('fact.event')} ${plan.inputs.event} · ${zoneOf(plan.timezone)}`)),
     warnings(details),
     element('div', {}, details.steps.flatMap(({ figures }) => figures.map((figure) => figureLine(figure, plan.timezone)))),
-    planParts(details, 'workbook'));
+    planParts(details, 'workbook', whyNoSums));
 }
 
 /** @param {Person} person */
 function draftView(person) {
   const known = draft?.id === draftId() ? draft : null;
-  const current = checked === changes ? known : null;
+  // What a plan means depends on the events that there are.
+  const current = checked === changes && books.events ? known : null;
   const plan = current?.inspection?.plan;
   const isSound = current?.inspection?.findings.length === 0;
   const files = [...(known?.files ?? [])].sort((one, other) => Number(Boolean(other.slot)) - Number(Boolean(one.slot)));
@@ -214,9 +223,9 @@ function draftView(person) {
     optional(asksToDelete && element('section.card.asking', {}, form('confirm_delete', [element('p', {}, say('about_delete'))], button('cancel')))),
     section('uploads', null, optional(files.length > 0 && table(['file', 'uploaded', '#controls'], files.map(fileRow))), dropZone(), pageControls()),
     verdict(current),
-    optional(plan && isSound && books.events && request(plan, person)),
     optional(plan && planCard(plan)),
-    optional(current?.previews && element('div.card', {}, previews(current.previews, 'page'))),
+    optional(current?.previews && element('div.card', {}, previews(current.previews, !(plan && namesake(plan)), 'page'))),
+    optional(plan && isSound && !pastOf(plan) && request(plan, person)),
   ];
 }
 

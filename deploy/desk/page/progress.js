@@ -10,6 +10,7 @@ import { eventTitle, nameOf } from '../../office/page/event.js';
 import { badge, buttonFor, callout, moment, money, nothing, sayCode, stat } from '../../office/page/parts.js';
 import { go } from '../../office/page/place.js';
 import { selected } from '../../office/page/requests.js';
+import { lookUp } from '../../office/page/users.js';
 import { books, isUnderWay, loadCases, loadEarlier, loadEvent, noteDecision, shownBuild, shownEvent } from './books.js';
 import { downloadActions, downloads, ordersButton } from './downloads.js';
 import { mayInstruct, needsPasskey, optional, section } from './formats.js';
@@ -55,6 +56,8 @@ function nextButton(next, kind) {
   if (next.hurry) return buttonFor({ id: 'next', action: 'hurry', value: next.hurry }, say('do.hurry'), kind);
   if (next.ask) return mayInstruct() && buttonFor({ id: 'next', action: 'ask', value: next.ask }, say(`ask.${next.ask}`), style);
   if (!next.link || !hasRole(LINK_ROLES[next.link[0]] ?? 'marketing')) return null;
+  const held = next.key === 'unpaid.held' ? shownEvent()?.standing.held : undefined;
+  if (held?.length === 1) return buttonFor({ id: 'next', action: 'look_up_held', value: held[0] }, say('do.users'), style);
   return buttonFor({ id: 'next', action: 'follow', value: next.link[1] }, say(`do.${next.link[0]}`), style);
 }
 
@@ -66,6 +69,13 @@ function phases(phase) {
   return element('ol.phases', { id: 'phases', 'data-phase': phase }, PHASES.map(item));
 }
 
+/** @param {string[]} held The users' ids. */
+function heldUsers(held) {
+  /** @type {(user: string, at: number) => Element | string} */
+  const control = (user, at) => (hasRole('support') ? buttonFor({ id: `held-${at}`, action: 'look_up_held', value: user }, user, 'quiet') : user);
+  return element('p', { id: 'held-users' }, held.length > 0 ? [say('held_users'), ...held.flatMap((user, at) => [control(user, at), ' '])] : say('held_in_journal'));
+}
+
 /**
  * @param {Next} next
  * @param {string} phase
@@ -74,26 +84,29 @@ function nextCard(next, phase) {
   const { who, title, detail } = wordsOf(next);
   const standing = shownEvent()?.standing;
   const orders = next.key === 'unpaid.bank_answer' && standing && ordersButton(standing);
-  const held = next.key === 'unpaid.held' && element('p', { id: 'held-users' }, standing?.held?.length ? say('held_users', standing.held.join(', ')) : say('held_in_journal'));
+  const held = next.key === 'unpaid.held' && heldUsers(standing?.held ?? []);
+  // The button of such a step opens its form.
+  const link = next.ask && next.link && element('a', { id: 'to-request', href: next.link[1] }, say(`do.${next.link[0]}`));
   return element('section.card', {}, phases(phase),
     element(`div.next.${toneOf(next)}`, { id: 'next-step', 'data-next': next.key },
-      element('div', {}, badge(toneOf(next), who), element(`h2.${next.key === 'working' ? 'busy' : ''}`, {}, title), element('p.muted', {}, detail), held),
+      element('div', {}, badge(toneOf(next), who), element(`h2.${next.key === 'working' ? 'busy' : ''}`, {}, title), element('p.muted', {}, detail), held, link),
       element('div.buttons', {}, orders, next.key !== 'transfer' && nextButton(next, 'primary'))));
 }
 
 /** @param {{ event: EventDetails, standing: Standing }} shown */
-function sums({ event, standing: { payouts } }) {
+function sums({ event, standing: { payouts, remains } }) {
   const { funded_fen, credited_fen, pending_fen, paid_fen, lapsed_fen = 0, unopened_fen, refunded_fen, timezone } = event;
   const wonFen = credited_fen + pending_fen;
   const unpaidFen = Math.max(0, wonFen - paid_fen - lapsed_fen);
   const isRefunded = refunded_fen > 0 || event.state === 'refunded';
+  const isTransferred = ['refunded', 'deleting', 'deleted'].includes(event.state) && remains.to_transfer_fen === 0;
   return element('div.stats.card', {},
     stat('budget', money(funded_fen)),
     stat('won', money(wonFen)),
     payouts && stat('paid', money(paid_fen), sayCode('backend', payouts.backend)),
     payouts && stat('waiting', money(unpaidFen), unpaidFen > 0 && say('pay_until', moment(payouts.deadline_ms, timezone))),
     lapsed_fen > 0 && stat('lapsed', money(lapsed_fen)),
-    isRefunded ? stat('returned', money(refunded_fen + lapsed_fen), lapsed_fen > 0 && say('with_lapsed')) : stat('unopened', money(unopened_fen)));
+    isRefunded ? stat(isTransferred ? 'returned' : 'to_return', money(refunded_fen + lapsed_fen), lapsed_fen > 0 && say('with_lapsed')) : stat('unopened', money(unopened_fen)));
 }
 
 /**
@@ -154,6 +167,10 @@ export const banner = {
   actions: {
     ask: (kind) => ask(kind),
     hurry: async (id) => noteDecision(await change(`desk/instructions/${id}/retry`, {})),
+    look_up_held(user) {
+      go('users');
+      return lookUp(user);
+    },
     follow(fragment) {
       const [tab, item] = fragment.slice(1).split('/');
       go(tab, item);

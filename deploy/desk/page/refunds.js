@@ -5,10 +5,10 @@
 
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
-import { Refusal, SLOW_ANSWER_WITHIN_MS, read } from '../../office/page/api.js';
+import { Refusal } from '../../office/page/api.js';
 import { failure } from '../../office/page/failures.js';
 import { badge, button, buttonFor, callout, money, sayCode, table } from '../../office/page/parts.js';
-import { shownEvent } from './books.js';
+import { readRefunds, shownBuild, shownEvent } from './books.js';
 import { mayInstruct, section } from './formats.js';
 import { ask } from './wishes.js';
 
@@ -29,8 +29,7 @@ const current = () => (last?.version === version() ? last.answer : null);
 export async function loadRefunds() {
   const wanted = version();
   if (!wanted || current()) return;
-  const path = `desk/events/${shownEvent()?.event.build}/refunds`;
-  last = { version: wanted, answer: await read(path, {}, { withinMs: SLOW_ANSWER_WITHIN_MS }).catch((refusal) => refusal) };
+  last = { version: wanted, answer: await readRefunds(shownBuild()).catch((refusal) => refusal) };
 }
 
 /** @param {Refund} refund */

@@ -63,13 +63,16 @@ function frame(address, name) {
 
 /**
  * @param {string} address The beginning of the previews' addresses.
+ * @param {boolean} isNew False if the event was launched. The charts are then left out, because they spread the whole
+ *   budget over all slots, while a slot that has begun keeps its packets.
  * @param {string} [initial] The preview that is shown until the reader chooses one.
  */
-export function previews(address, initial) {
-  const shown = chosen || initial;
+export function previews(address, isNew, initial) {
+  const offered = PREVIEWS.filter((name) => isNew || name !== 'charts');
+  const shown = offered.includes(chosen) ? chosen : initial;
   const tab = (/** @type {string} */ name) =>
     element('button', { id: `preview-${name}`, type: 'button', 'data-action': 'preview', 'data-value': name, 'aria-pressed': String(name === shown) }, say(`preview.${name}`));
   return element('section.part.previews', { 'data-part': 'previews' },
-    element('div.title', {}, element('h3', {}, say('part.previews')), element('div.switch', {}, PREVIEWS.map(tab))),
+    element('div.title', {}, element('h3', {}, say('part.previews')), element('div.switch', {}, offered.map(tab))),
     shown && frame(address, shown));
 }

@@ -5,8 +5,8 @@
 
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
-import { callout, moment } from '../../office/page/parts.js';
-import { books, stepsOf } from './books.js';
+import { callout, moment, money, sayCode } from '../../office/page/parts.js';
+import { books, isUndecided, stepsOf } from './books.js';
 import { baseName } from './formats.js';
 import { detailsOf, lateSlots } from './sketch.js';
 
@@ -53,9 +53,16 @@ function signedFigures(instruction) {
  * @returns {Figure[]}
  */
 function furtherFigures(instruction) {
-  const { action, preview, state } = instruction;
+  const { id, action, preview } = instruction;
   const event = eventOf(instruction);
-  if (action.kind === 'finish' && event && ['proposed', 'waiting'].includes(state)) {
+  if (action.part && isUndecided(instruction)) {
+    // The rows are there before their texts, so that no button moves under a click.
+    const refund = books.refunds[id];
+    const accounts = refund?.accounts?.map((account) => sayCode('batch', account)).join(', ');
+    const texts = { refund_account: accounts, due: refund && money(refund.due_fen) };
+    return Object.entries(texts).map(([name, text]) => ({ name, source: 'now', text: text || '–' }));
+  }
+  if (action.kind === 'finish' && event && isUndecided(instruction)) {
     const { funded_fen, credited_fen, pending_fen, unopened_fen } = event;
     const sums = { budget: funded_fen, opened_now: credited_fen + pending_fen, unopened_now: unopened_fen };
     return Object.entries(sums).map(([name, fen]) => ({ name, source: 'now', fen }));
@@ -94,18 +101,19 @@ export function cutSlots(build) {
 }
 
 /** @param {Case & Dossier} instruction */
-export function cautions({ action, state, sketch, preview, files }) {
-  const isUndecided = ['proposed', 'waiting'].includes(state);
+export function cautions(instruction) {
+  const { action, state, sketch, preview, files } = instruction;
+  const isOpen = isUndecided(instruction);
   const notes = [...(sketch?.notes ?? []), ...(preview?.list?.warnings ?? [])];
   const lacking = (preview?.without_account?.first ?? []).map((/** @type {{ user_id: string }} */ purse) => purse.user_id);
   const unnamed = lacking.length > USERS_NAMED_MAX ? ' …' : '';
   const payees = files.find(({ slot }) => slot === 'payees');
   return [
-    action.kind === 'launch' && sketch && (isUndecided || state === 'failed') && lateSlots(sketch),
-    action.kind === 'finish' && isUndecided && cutSlots(action.build),
-    action.kind === 'finish' && isUndecided && action.grace_ms === 0 && callout('warn', say('risk.no_grace')),
+    action.kind === 'launch' && sketch && (isOpen || state === 'failed') && lateSlots(sketch),
+    action.kind === 'finish' && isOpen && cutSlots(action.build),
+    action.kind === 'finish' && isOpen && action.grace_ms === 0 && callout('warn', say('risk.no_grace')),
     action.kind === 'export' && callout('warn', say('only_once')),
-    payees && isUndecided && callout('warn', say('risk.payees', baseName(payees.name))),
+    payees && isOpen && callout('warn', say('risk.payees', baseName(payees.name))),
     lacking.length > 0 && callout('warn', say('lack_accounts', lacking.slice(0, USERS_NAMED_MAX).join(', ') + unnamed)),
     notes.length > 0 && callout('warn', element('b', {}, say('notes')), element('ul', { lang: 'en' }, notes.map((note) => element('li', {}, note)))),
   ];

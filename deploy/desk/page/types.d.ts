@@ -89,7 +89,7 @@ export interface Case {
   event_name: string;
   timezone: string;
   confirmed: { name: string; at_ms: number }[];
-  declined: { by: string; reason: string } | null;
+  declined: { by: string; reason: string; at_ms: number } | null;
   progress: { step: string | null; error: Failure | null } | null;
 }
 

@@ -28,7 +28,7 @@ export function filesIn(fields, field) {
 /** @param {Named[]} files */
 export function checkSizes(files) {
   const large = files.find(({ file }) => file.size > FILE_BYTES_MAX);
-  if (large) throw new Refusal('too_large', { message: `${large.file.name}: ${size(large.file.size)}` });
+  if (large) throw new Refusal('too_large', { fields: { file: `${large.file.name}, ${size(large.file.size)}` } });
 }
 
 /**
@@ -46,7 +46,7 @@ export async function newDraft(purpose) {
 export async function upload(draft, { name, file }) {
   // Excel may have saved the file again since it was chosen, and the browser then refuses to read it.
   const content = await file.arrayBuffer().catch(() => {
-    throw new Refusal('unreadable', { message: file.name });
+    throw new Refusal('unreadable', { fields: { file: file.name } });
   });
   await change(pathOf(draft, name), new Blob([content]), { method: 'PUT', withinMs: SLOW_ANSWER_WITHIN_MS });
 }

@@ -35,6 +35,8 @@ export const MONEY_WORDS = {
   'next.postponed.detail': ['The request says what it waits for. If that lasts, tell an operator.', '原因见申请详情。如长时间没有进展，请联系运维。'],
   'next.failed': ['“{0}” has failed', '“{0}”执行失败'],
   'next.failed.detail': ['The request says why. Try it again there, or withdraw it.', '请打开申请查看原因，然后重试或撤销。'],
+  'next.declined': ['{2} has declined: {0} · {1}', '{2} 驳回了“{0}”（{1}）'],
+  'next.declined.detail': ['The reason: “{3}”. If this is still needed, settle that and make a new request.', '驳回原因：“{3}”。如仍需办理，请处理后重新申请。'],
   'next.to_come': ['The event is launched, and begins at {0}', '活动已启动，将于 {0} 开始'],
   'next.to_come.detail': ['Its slots begin by themselves. After the last one ends at {1}, finance finishes the event here.', '各场次会自动开始。最后一场于 {1} 结束，之后由财务在这里申请清算。'],
   'next.running': ['The event runs until {1}', '活动进行中，将于 {1} 结束'],
@@ -91,7 +93,7 @@ export const MONEY_WORDS = {
   'next.deleted.detail': ['Its packets and payments are only in its archive.', '红包与付款记录仅存于归档文件。'],
 
   unsettled: ['The earlier event “{0}” still has money to settle →', '此前的活动“{0}”还有款项未处理完 →'],
-  held_users: ['On hold: {0}', '被暂缓的用户：{0}'],
+  held_users: ['Ids of the users on hold: ', '被暂缓的用户 ID：'],
   held_in_journal: ['To see who is on hold, a treasurer filters the journal for “hold”.', '财务可在“日志”页筛选“暂缓”，查看涉及哪些用户。'],
   'stage.refunded': ['Books closed', '已清算'],
 
@@ -120,6 +122,7 @@ export const MONEY_WORDS = {
   'section.steps': ['What you can do now', '可用操作'],
   'stat.budget': ['Budget', '预算'],
   'stat.unopened': ['Not opened', '未拆金额'],
+  'stat.to_return': ['Due to the sponsors', '应退赞助商'],
   'stat.returned': ['Back to the sponsors', '退回赞助商'],
   with_lapsed: ['with what has lapsed', '含作废金额'],
 

@@ -6,7 +6,7 @@ import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
 import { Refusal, change, read } from './api.js';
 import { isIncomplete, stepItem, warnings } from './figures.js';
-import { badge, button, callout, fact, field, form, moment, reasonField, sayCode, zoneOf } from './parts.js';
+import { actor, badge, button, callout, fact, field, form, moment, reasonField, sayCode, zoneOf } from './parts.js';
 import { planParts } from './plan.js';
 
 /** @import { Tone } from './parts.js' */
@@ -87,13 +87,13 @@ function heading({ details }) {
 function decision(request, person) {
   const { state, declined, approved_by, asked_by } = request;
   const isLive = ['waiting', 'approved'].includes(state) || (state === 'in_use' && Boolean(request.agenda));
-  if (declined) return [callout('bad', say('declined_by', declined.by, declined.reason))];
+  if (declined) return [callout('bad', say('declined_by', actor(declined.by), declined.reason))];
   if (request.details?.is_overtaken) return [callout('warn', say('overtaken'))];
   if (isLive && intent === 'decline') {
     const limit = state === 'in_use' && callout('warn', say('payments_go_on'));
     return [form('confirm_decline', [limit, reasonField()], button('cancel'))];
   }
-  if (state !== 'waiting') return [approved_by && callout('good', say('approved_by', approved_by)), isLive && button('withdraw')];
+  if (state !== 'waiting') return [approved_by && callout('good', say('approved_by', actor(approved_by))), isLive && button('withdraw')];
   if (asked_by === person.name) return [element('p.muted', {}, say('your_own')), button('withdraw')];
   if (intent === 'approve') {
     const promise = element('p', {}, say('you_approve', heading(request), person.name));
@@ -128,7 +128,7 @@ function card(id, request, person) {
   return element('article.card.request', { id: `shown-${id}`, 'data-state': request.state },
     element('div.title', {}, element('h2', {}, heading(request), details?.event && ` · ${details.event.name}`), stateBadge(request)),
     element('dl.facts', {},
-      fact('asked_by', request.asked_by),
+      fact('asked_by', actor(request.asked_by)),
       fact('asked', moment(request.asked_ms, timezone)),
       fact('expires', moment(request.expires_ms, timezone)),
       details?.event && fact('event', details.event.id),

@@ -6,7 +6,7 @@
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
 import { Refusal, change, randomHex, read } from './api.js';
-import { button, callout, field, form, nothing, save, sayCode } from './parts.js';
+import { actor, button, callout, field, form, nothing, save, sayCode } from './parts.js';
 import { resume, signInByToken } from './sign-in.js';
 
 /** @import { Accepted, Entrance, Invitation } from './types.js' */
@@ -87,7 +87,7 @@ function tokenCard(accepted) {
 export function greeting({ name, role, days, invited_by }) {
   return [
     element('h2', {}, say('welcome', name)),
-    element('p', {}, say('invited', invited_by, sayCode('role', role), days)),
+    element('p', {}, say('invited', actor(invited_by), sayCode('role', role), days)),
     element('p.muted', {}, say('only_you', name)),
   ];
 }
@@ -117,11 +117,7 @@ export const entrance = {
         visit.hasArrived = true;
       }
     },
-    async accept() {
-      await accept();
-      // A treasurer's lost token can be replaced only by two other treasurers.
-      if (visit.accepted?.role === 'treasurer') saveToken(newToken());
-    },
+    accept,
     enter,
     sign_in: enter,
     download: () => saveToken(newToken()),

@@ -1,4 +1,4 @@
-// Says in the reader's language what has gone wrong and who can fix it. The server's own message stands below that.
+// Says in the reader's language what has gone wrong and who can fix it. The server's own message is folded below that.
 //
 // Invariant: the words follow from an error's reason or code, never from its message.
 
@@ -9,6 +9,13 @@ import { callout, moment, money } from './parts.js';
 /** @import { Tone } from './parts.js' */
 /** @import { Failure, Words } from './types.js' */
 
+/** @param {string} message */
+function folded(message) {
+  // A redraw would otherwise fold what the reader has opened.
+  const isOpen = [...document.querySelectorAll('details[open] > .said')].some(({ textContent }) => textContent === message);
+  return element('details', { open: isOpen ? '' : null }, element('summary', {}, say('details')), element('small.said', { lang: 'en' }, message));
+}
+
 /**
  * @param {Failure} failed
  * @param {{ tone?: Tone, remark?: string, timezone?: string }} options
@@ -16,14 +23,14 @@ import { callout, moment, money } from './parts.js';
 export function failure({ code, reason, fields = {}, message, step }, { tone = 'bad', remark, timezone } = {}) {
   const keys = [reason !== code && `error.${reason}`, `error.${step}.${code}`, `error.${code}`];
   const key = keys.find((key) => key && say(key) !== key) || 'error.error';
-  const { until_ms, fen, by, event, office } = fields;
-  const detail = (until_ms ? moment(until_ms, timezone) : null) ?? (fen === undefined ? null : money(fen)) ?? by ?? event ?? office ?? '–';
-  return callout(tone, element('b', {}, say(key, detail), remark), message && element('small.said', {}, say('details'), element('span', { lang: 'en' }, message)));
+  const { until_ms, fen, by, event, office, file } = fields;
+  const detail = (until_ms ? moment(until_ms, timezone) : null) ?? (fen === undefined ? null : money(fen)) ?? by ?? event ?? office ?? file ?? '–';
+  return callout(tone, element('b', {}, say(key, detail), remark), message && folded(message));
 }
 
 /** @type {Words} A key has a code or a reason, or a step and a code. `{0}` is the reason's main field. */
 export const FAILURE_WORDS = {
-  details: ['Details: ', '详情：'],
+  details: ['Technical details', '技术详情（英文）'],
   'error.signed_out': ['This token is unknown, expired or revoked. Ask a treasurer for an invitation.', '令牌无效、已过期或已吊销。请联系财务重新邀请。'],
   'error.not_approved': ['Your token does not work yet. Try again once a treasurer has approved you.', '令牌尚未生效。请在财务批准后重试。'],
   'error.no_invitation': ['This invitation is unknown or has expired. Ask for a new one.', '邀请不存在或已过期。请重新获取邀请。'],
@@ -70,7 +77,7 @@ export const FAILURE_WORDS = {
   'error.winners_unpaid': ['{0} has not reached the winners yet. The event is finished once that is paid or has lapsed.', '还有 {0} 未付给中奖用户。付清或逾期作废后，活动才能结清。'],
   'error.credits_unreleased': ['{0} was won, but never released for payment. Tell an operator.', '有 {0} 已入账但从未放款，请联系运维。'],
   'error.other_way': ['This event is paid in another way, so this step does not apply.', '本活动采用其他付款方式，不适用此操作。'],
-  'error.reference_used': ['This reference is booked already, with {0}. Check the number.', '该凭证号已登记过，金额为 {0}。请核对凭证号。'],
+  'error.reference_used': ['This reference is booked already, with {0}. Check the number.', '该流水号或凭证号已登记过，金额为 {0}。请核对号码。'],
   'error.exceeds_due': ['Only {0} is due to this sponsor. Check the amount.', '该赞助商的应退金额只有 {0}，请核对金额。'],
   'error.behind': ['The cluster was restored from a backup, and an operator has to bring the books up to date first.', '集群刚从备份恢复，需要运维先完成补账。'],
   'error.back_end_silent': ['The payment provider does not answer. Try again later.', '付款渠道暂无应答，请稍后重试。'],

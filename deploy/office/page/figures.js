@@ -4,7 +4,7 @@
 
 import { element } from '../../monitor/src/console/draw.js';
 import { isChinese, say, whole } from '../../monitor/src/console/words.js';
-import { badge, callout, moment, money, sayCode } from './parts.js';
+import { actor, badge, callout, moment, money, sayCode } from './parts.js';
 
 /** @import { Child } from '../../monitor/src/console/draw.js' */
 /** @import { Details, Figure, Step, Worded } from './types.js' */
@@ -17,6 +17,8 @@ const PAYMENTS = ['orders', 'repeated', 'paid', 'refused', 'returned', 'paid_aft
 const USERS = ['lapsing', 'held_users', 'without_account', 'below_minimum', 'deferred', 'with_payers', 'left_out'];
 /** Figures whose text begins with a code. */
 const CODED = ['backend', 'way', 'accepted', 'finding'];
+/** Figures whose text is the name of a person who has acted. */
+const ACTORS = ['invited_by', 'paused_by'];
 /** @type {[word: string, ms: number][]} */
 const UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000]];
 
@@ -46,11 +48,12 @@ function counted(name, count) {
  * @returns {Child[]}
  */
 function value({ name, fen, count, at_ms, span_ms, text }, timezone) {
+  const plain = text && ACTORS.includes(name) ? actor(text) : text;
   const words = [
     count !== undefined && counted(name, count),
     at_ms !== undefined && moment(at_ms, timezone),
     span_ms !== undefined && span(span_ms),
-    text && (CODED.includes(name) ? text.replace(/^\S+/, (code) => sayCode(name, code)) : text),
+    text && (CODED.includes(name) ? text.replace(/^\S+/, (code) => sayCode(name, code)) : plain),
   ].filter(Boolean).join(' ');
   if (fen === undefined) return [words || say('none')];
   return [element('b', {}, money(fen)), words && ` ${words}`];
@@ -88,10 +91,12 @@ export function figureLine(figure, timezone) {
 export function stepItem({ kind, figures }, timezone, hidesCode) {
   const hasBefore = figures.some(({ name, before }) => name === 'budget' && before);
   const shown = figures.filter(({ name }) => !(name === 'check_code' && hidesCode) && !(name === 'budget_before' && hasBefore));
+  // A transfer's reference is the bank's number, and any other is the company's own.
+  const named = shown.map((figure) => (kind === 'book_transfer' && figure.name === 'reference' ? { ...figure, name: 'bank_reference' } : figure));
   return element('li', {},
     element('h3', {}, sayCode('step', kind)),
     element('p.muted', {}, sayCode('effect', kind, '')),
-    shown.map((figure) => figureLine(figure, timezone)));
+    named.map((figure) => figureLine(figure, timezone)));
 }
 
 /**

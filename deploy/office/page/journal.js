@@ -5,7 +5,7 @@
 import { element } from '../../monitor/src/console/draw.js';
 import { action, say, translate, whole } from '../../monitor/src/console/words.js';
 import { ROLES, read } from './api.js';
-import { badge, button, field, form, moment, nothing, sayCode, table, zoneOf } from './parts.js';
+import { actor, badge, button, field, form, moment, nothing, sayCode, table, zoneOf } from './parts.js';
 
 /** @import { Tone } from './parts.js' */
 /** @import { Act, View } from './types.js' */
@@ -13,7 +13,8 @@ import { badge, button, field, form, moment, nothing, sayCode, table, zoneOf } f
 const PAGE_ROWS = 50;
 const READ_EVERY_MS = 60_000;
 /** @type {Record<string, Tone | undefined>} */
-const TONES = { done: 'good', failed: 'bad' };
+const TONES = { done: 'good', failed: 'bad', routine: 'plain' };
+const TREASURY = 'treasury';
 
 /** The actions that the console does not translate (`security/journal/action.rs` in crate `admin`). */
 const ACTIONS = {
@@ -59,8 +60,18 @@ async function load() {
   readMs = Date.now();
 }
 
+/**
+ * Returns true if an entry only admits the treasury to the books. A node writes one for each minute in which the
+ * treasury books something, and never learns an outcome (`direct_writes.rs` in crate `node`).
+ * @param {Act} act
+ */
+const isRoutine = ({ action, by, outcome }) => action === 'write to the books' && by === TREASURY && outcome === 'unknown';
+const outcomeOf = (/** @type {Act} */ act) => (isRoutine(act) ? 'routine' : act.outcome);
+
 /** @param {Act} act */
 function describe(act) {
+  if (isRoutine(act)) return say('act.routine');
+  if (act.action === 'refund the sponsors') return say('act.refund');
   const role = new RegExp(`（(${ROLES.join('|')})）$`);
   return action(translate(act.action, ACTIONS)).replace(role, (_, code) => `（${sayCode('role', code)}）`);
 }
@@ -80,7 +91,7 @@ function subject({ request }) {
 
 /** @param {Act} act */
 function matches(act) {
-  const parts = [act.by, act.approved_by, act.action, describe(act), subject(act), act.reason, sayCode('outcome', act.outcome), moment(act.at_ms, undefined)];
+  const parts = [act.by, actor(act.by), act.approved_by, act.action, describe(act), subject(act), act.reason, sayCode('outcome', outcomeOf(act)), moment(act.at_ms, undefined)];
   const text = parts.join(' ').toLowerCase();
   return filter.toLowerCase().split(/\s+/).every((word) => text.includes(word));
 }
@@ -88,11 +99,13 @@ function matches(act) {
 /** @param {Act} act */
 function row(act) {
   const notes = [subject(act), act.reason].filter(Boolean).join(' · ');
+  const outcome = outcomeOf(act);
+  const message = !isRoutine(act) && act.message;
   return [
-    [describe(act), notes && element('small', {}, notes), act.message && element('small', { lang: 'en' }, act.message)],
-    [`${act.by} · ${sayCode('role', act.role)}`, act.approved_by && element('small', {}, say('with_approver', act.approved_by))],
+    [describe(act), notes && element('small', {}, notes), message && element('small', { lang: 'en' }, message)],
+    [`${actor(act.by)} · ${sayCode('role', act.role)}`, act.approved_by && element('small', {}, say('with_approver', actor(act.approved_by)))],
     moment(act.at_ms, undefined),
-    badge(TONES[act.outcome] ?? 'warn', sayCode('outcome', act.outcome)),
+    badge(TONES[outcome] ?? 'warn', sayCode('outcome', outcome)),
   ];
 }
 

@@ -45,6 +45,14 @@ export function sayCode(kind, code, otherwise = code) {
 }
 
 /**
+ * Translates the names under which the installer, the treasury and the recovery key act. Others stay as they are.
+ * @param {string} name
+ */
+export function actor(name) {
+  return sayCode('actor', name);
+}
+
+/**
  * @param {Tone} tone
  * @param {string} text
  */
@@ -99,9 +107,12 @@ export function field(id, attributes = {}) {
   return element('label', {}, say(`field.${id}`), element('input', { id, name: 'value', ...plain, ...attributes }), hint && element('small', {}, hint));
 }
 
-/** @param {Attributes} attributes */
-export function reasonField(attributes = {}) {
-  return field('reason', { maxlength: REASON_CHARS_MAX, pattern: '.*\\S.*', ...attributes });
+/**
+ * @param {Attributes} attributes
+ * @param {string} label The key of its label.
+ */
+export function reasonField(attributes = {}, label = 'reason') {
+  return field(label, { id: 'reason', maxlength: REASON_CHARS_MAX, pattern: '.*\\S.*', ...attributes });
 }
 
 /**

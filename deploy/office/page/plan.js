@@ -85,12 +85,14 @@ function amountTable({ ranges, more_ranges }, mark) {
  * @param {Plan} plan
  * @param {string | undefined} timezone
  * @param {Element} mark
+ * @param {string | undefined} whyNoSums
  */
-function timetable({ slots, more_slots }, timezone, mark) {
+function timetable({ slots, more_slots }, timezone, mark, whyNoSums) {
+  const columns = ['slot', 'start', 'end', ...(whyNoSums ? [] : ['#packets', '#total'])];
   const rows = slots.map(({ id, start_ms, end_ms, packets, fen }) =>
-    [id, moment(start_ms, timezone), moment(end_ms, timezone), whole(packets), money(fen)]);
-  return part('timetable', mark, table(['slot', 'start', 'end', '#packets', '#total'], rows), omitted(more_slots),
-    element('small', {}, say('slots_can_move')));
+    [id, moment(start_ms, timezone), moment(end_ms, timezone), whole(packets), money(fen)].slice(0, columns.length));
+  return part('timetable', mark, table(columns, rows), omitted(more_slots),
+    whyNoSums ? callout('plain', whyNoSums) : element('small', {}, say('slots_can_move')));
 }
 
 /**
@@ -114,14 +116,15 @@ function sponsorTable({ sponsors, more_sponsors }, mark) {
 /**
  * @param {Details} details
  * @param {'plan' | 'workbook'} source What the tables are taken from.
+ * @param {string} [whyNoSums] Shown in place of each slot's packets and money.
  */
-export function planParts(details, source = 'plan') {
+export function planParts(details, source = 'plan', whyNoSums) {
   const mark = () => badge('plain', say(`source.${source}`));
   const { plan, event, input_warnings = [] } = details;
   return [
     changeTable(details, mark()),
     plan && amountTable(plan, mark()),
-    plan && timetable(plan, event?.timezone, mark()),
+    plan && timetable(plan, event?.timezone, mark(), whyNoSums),
     sponsorTable(details, mark()),
     input_warnings.length > 0 && part('input_warnings', source === 'plan' ? badge('warn', say('source.requester')) : mark(), callout('warn', sentenceList(input_warnings))),
   ];

@@ -5,7 +5,7 @@
 import { element } from '../../monitor/src/console/draw.js';
 import { say } from '../../monitor/src/console/words.js';
 import { read, session } from './api.js';
-import { callout, moment, nothing } from './parts.js';
+import { actor, callout, moment, nothing } from './parts.js';
 import { go, place, reread } from './place.js';
 
 /** @import { Entry, Source, View } from './types.js' */
@@ -35,7 +35,7 @@ function listItem({ id, state, heading, badge, subject, asked_by, asked_ms, time
   return element('button.item', attributes,
     element('span.title', {}, element('b', {}, heading), badge),
     element('span', {}, subject),
-    element('small', {}, `${asked_by} · ${moment(asked_ms, timezone)}`));
+    element('small', {}, `${actor(asked_by)} · ${moment(asked_ms, timezone)}`));
 }
 
 /** Lists who can approve, and warns while the treasurers can still renew each other's tokens. */

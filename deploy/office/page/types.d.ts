@@ -17,7 +17,7 @@ export type Words = Record<string, [en: string, zh: string]>;
 export interface Failure {
   code: string;
   reason?: string;
-  fields?: { until_ms?: number | null; fen?: number; by?: string; event?: string; office?: string };
+  fields?: { until_ms?: number | null; fen?: number; by?: string; event?: string; office?: string; file?: string };
   message: string;
   step?: string;
 }

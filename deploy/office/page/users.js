@@ -22,7 +22,7 @@ let found = null;
 let intent = null;
 
 /** @param {string} id That of a user, a packet or an order. */
-async function lookUp(id) {
+export async function lookUp(id) {
   intent = null;
   found = null;
   found = await read('office/user', { user: id.trim() });
