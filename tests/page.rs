@@ -99,12 +99,14 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     browser.tap("open");
     browser.until(&format!("packets.children.length === 2 && {IS_CREDITED}"));
     browser.tap("done");
+    let numbers = browser.run("[...packets.children].map((line) => line.lastChild.textContent.slice(4))");
     let listed = "[...packets.children].map((line) => line.children[1].textContent)";
     let shown = browser.run(listed);
     let user = cluster.json("user show 1");
     let yuan =
         |at: usize| format!("¥{:.2}", user["packets"][at]["amount_fen"].as_f64().expect("fen") / 100.0);
     assert_eq!((&shown, &amount), (&json!([yuan(0), yuan(1)]), &json!(yuan(1))));
+    assert_eq!(numbers, json!([user["packets"][0]["packet"], user["packets"][1]["packet"]]));
 
     cluster.run("slot skip first --yes").expect(0);
     // One more may be won before every node knows.

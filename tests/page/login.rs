@@ -102,7 +102,7 @@ fn a_link_without_a_token_leads_through_the_sample_login_to_a_paid_packet() {
     let package = browser.until("WeixinJSBridge.calls[0]?.argument.package");
     wechat_pay.confirm(package.as_str().expect("a package"));
     browser.run("WeixinJSBridge.calls[0].answer('ok'), 0");
-    browser.until("['Paid', '已到账'].includes(packets.children[0].lastChild.textContent)");
+    browser.until("['Paid', '已到账'].includes(packets.children[0].children[3].textContent)");
     let fen = wechat_pay.received(OPENID);
     assert_eq!(amount, format!("¥{}.{:02}", fen / 100, fen % 100));
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);

@@ -7,7 +7,7 @@ use tests::providers::wechat_server::{APP, MERCHANT, WechatServer};
 
 use super::photograph;
 
-const STATES: &str = "[...packets.children].map((line) => line.lastChild.textContent).join('|')";
+const STATES: &str = "[...packets.children].map((line) => line.children[3].textContent).join('|')";
 const SUMS: &str = "[...purses.querySelectorAll('dd')].map((sum) => sum.textContent).join(' ')";
 
 /// Taps the button, and waits until the page has called WeChat's bridge this often.

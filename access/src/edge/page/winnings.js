@@ -52,7 +52,8 @@ function progressOf({ state, progress, paid_fen: paid }) {
 /** @param {ListedPacket} packet */
 function lineOf(packet) {
   const upper = [named(packet.sponsor), moneyText(packet.amount_fen)].map((cell) => make('span', cell));
-  return make('li', ...upper, make('small', momentText(packet.opened_at)), make('small', progressOf(packet)));
+  const lower = [momentText(packet.opened_at), progressOf(packet), text.number(packet.packet_id)];
+  return make('li', ...upper, ...lower.map((cell) => make('small', cell)));
 }
 
 const lastListed = () => shownPackets.map((packet) => packet.packet_id).pop();
