@@ -17,8 +17,8 @@ use ticket::file::{TicketFileHeader, write_file};
 use ticket::id::{BuildId, EventTag, KeyId, SlotNo};
 use ticket::keys::BuildSecret;
 use ticket::manifest::{
-    BatchEntry, ConsolationEntry, FileEntry, InstantEntry, KeyEntry, Manifest, ManifestFile, SlotEntry,
-    publish_signed,
+    BatchEntry, ConsolationEntry, FileBatch, FileEntry, InstantEntry, KeyEntry, Manifest, ManifestFile,
+    SlotEntry, publish_signed,
 };
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
@@ -37,7 +37,6 @@ use super::placement::Placement;
 use super::prizes;
 use super::script::Scheme;
 use super::seeds::Seeds;
-use super::sketch::unminted_file;
 
 /// The file of a build that names the language of its workbook.
 pub const LANGUAGE_FILE: &str = "language";
@@ -356,4 +355,24 @@ pub(crate) fn finished(mut manifest: Manifest, plan: &Plan) -> Manifest {
     }
     manifest.format = manifest.oldest_format();
     manifest
+}
+
+/// Describes a file, except for its size and its digest.
+pub(crate) fn unminted_file(plan: &Plan, file: &FilePlan, amendment: Option<AmendmentId>) -> ManifestFile {
+    let entry = FileEntry {
+        amendment,
+        no: file.no,
+        slot: file.slot,
+        home: file.holders[0],
+        holders: file.holders.clone(),
+        count: file.count,
+        size_bytes: 0,
+        digest: Digest::of(b""),
+    };
+    let batches = file.cells.iter().map(|cell| FileBatch {
+        batch: plan.budget.batches[cell.batch as usize].id,
+        count: cell.count,
+        amount_fen: Fen::new(cell.total_fen),
+    });
+    ManifestFile { entry, batches: batches.collect() }
 }

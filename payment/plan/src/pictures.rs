@@ -3,6 +3,7 @@
 //! Invariant: the script inside a build directory gets the pictures of that build's manifest. So an amendment that
 //! keeps the script needs no other file.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use ticket::campaign::{Brand, PICTURE_BYTES_MAX, Picture};
@@ -46,11 +47,17 @@ fn read(disk: &dyn Disk, path: &Path, script_name: &str, line: usize) -> Result<
     let name = path.display();
     let bytes = disk.read_at_most(path, PICTURE_BYTES_MAX as u64).map_err(|error| {
         let kibibytes = PICTURE_BYTES_MAX >> 10;
-        let hint =
-            format!("put a file of at most {kibibytes} KiB there; the path is relative to {script_name}");
-        PlanError::new(script_name, line, format!("cannot read the picture {name}: {error}"), hint).zh(
-            format!("无法读取图片 {name}：{error}"),
-            format!("请填写相对于 {script_name} 的路径，文件不超过 {kibibytes} KiB"),
+        let (cause, chinese_cause) = match error.kind() {
+            ErrorKind::NotFound => ("there is no such file".to_owned(), "找不到这个文件".to_owned()),
+            ErrorKind::FileTooLarge => ("it is too large".to_owned(), "文件太大".to_owned()),
+            _ => (error.to_string(), error.to_string()),
+        };
+        let hint = format!(
+            "upload or save a file of at most {kibibytes} KiB under that name; the path is relative to {script_name}"
+        );
+        PlanError::new(script_name, line, format!("cannot read the picture {name}: {cause}"), hint).zh(
+            format!("无法读取图片 {name}：{chinese_cause}"),
+            format!("请上传同名图片，或把它与 {script_name} 放在一起，文件不超过 {kibibytes} KB"),
         )
     })?;
     Picture::new(bytes).ok_or_else(|| {

@@ -3,15 +3,14 @@
 //! Invariant: it generates no packet, and neither writes nor signs anything. A build rounds with a seed of its own, so
 //! its sums by slot can differ a little. Those by batch cannot.
 
-use ticket::digest::Digest;
 use ticket::edition::AmendmentId;
 use ticket::id::KeyId;
-use ticket::manifest::{FileBatch, FileEntry, KeyEntry, ManifestFile};
+use ticket::manifest::KeyEntry;
 use ticket::money::Fen;
 use world::rng::Seed;
 
-use crate::apportion::{Apportionment, FilePlan, apportion};
-use crate::build::{Minted, find_scheme, finished, planned_manifest, sum_keys};
+use crate::apportion::{Apportionment, apportion};
+use crate::build::{Minted, find_scheme, finished, planned_manifest, sum_keys, unminted_file};
 use crate::error::BuildError;
 use crate::inputs::Plan;
 use crate::overview::Overview;
@@ -46,24 +45,4 @@ pub(crate) fn unminted(plan: &Plan, apportionment: &Apportionment, amendment: Op
         keys: sum_keys(apportionment.key_count, uses.iter()),
         instant: planned_manifest(plan, "").instant,
     }
-}
-
-/// Describes a file, except for its size and its digest.
-pub(crate) fn unminted_file(plan: &Plan, file: &FilePlan, amendment: Option<AmendmentId>) -> ManifestFile {
-    let entry = FileEntry {
-        amendment,
-        no: file.no,
-        slot: file.slot,
-        home: file.holders[0],
-        holders: file.holders.clone(),
-        count: file.count,
-        size_bytes: 0,
-        digest: Digest::of(b""),
-    };
-    let batches = file.cells.iter().map(|cell| FileBatch {
-        batch: plan.budget.batches[cell.batch as usize].id,
-        count: cell.count,
-        amount_fen: Fen::new(cell.total_fen),
-    });
-    ManifestFile { entry, batches: batches.collect() }
 }

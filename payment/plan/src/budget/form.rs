@@ -118,11 +118,11 @@ impl Shape {
                 self.english,
                 marks(Language::English).join(", ")
             ),
-            "name a script with --script, or use the workbook that `hongbao plan init --xlsx` writes",
+            "start from the template, which the office or `hongbao plan init --xlsx` gives you, or name a --script",
         )
         .zh(
             format!("找不到“{}”工作表（须有{}这几列）", self.chinese, marks(Language::Chinese).join("、")),
-            "请使用 `hongbao plan init --xlsx --lang zh` 生成的工作簿，或用 --script 指定脚本",
+            "请按模板填写，模板可在工作台下载（命令行：`hongbao plan init --xlsx --lang zh`，或用 --script 指定脚本）",
         )
     }
 
