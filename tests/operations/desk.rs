@@ -7,7 +7,7 @@ mod staff;
 mod workbook;
 
 use serde_json::{Value, json};
-use tests::{DevCluster, eventually, within};
+use tests::{DevCluster, eventually, hongbao, path, within};
 
 use self::staff::{COMMAND_WITHIN, Staff, cluster, kill_treasury, of_event, win};
 use self::workbook::{BUDGET_FEN, SPONSOR};
@@ -51,10 +51,16 @@ fn a_bank_pays_from_the_offices_file_and_finance_books_the_refund() {
         "payees/名单.csv",
         "用户,户名,账号\nli,李伟,62220001\nwu,吴敏,62220002\n".as_bytes(),
     );
-    bob.second(&ada.request(json!({ "kind": "export", "build": build, "as_csv": true }), Some(&payees)));
+    let exporting = ada.request(json!({ "kind": "export", "build": build, "as_csv": true }), Some(&payees));
+    let swapped = "用户,户名,账号\nli,李伟,66660001\nwu,吴敏,62220002\n";
+    ada.try_upload(&payees, "payees/名单.csv", swapped.as_bytes()).expect("uploaded");
+    let confirmed = bob.fetch(&format!("{exporting}/download"), &json!({ "name": "payees/名单.csv" }));
+    assert!(String::from_utf8_lossy(&confirmed).contains("62220001"));
+    bob.second(&exporting);
     let orders = String::from_utf8(ada.download(build, "bank/orders-1.csv")).expect("text");
     let ids: Vec<&str> = orders.split([',', '\n', '"']).filter(|cell| cell.starts_with("hb")).collect();
     assert_eq!(ids.len(), 2, "{orders}");
+    assert!(orders.contains("62220001"), "a later upload changes no request: {orders}");
     let found = ada.post("office/user", &json!({ "user": ids[0] }));
     assert_eq!(found["found_by"], "order");
     let again = ada.try_propose(json!({ "kind": "export", "build": build, "as_csv": true }), Some(&payees));
@@ -114,6 +120,8 @@ fn a_treasury_that_has_lost_its_disk_goes_on_with_a_launch_and_keeps_the_files()
     }
     assert!(!files.contains(r#""is_provisional":true"#), "{files}");
     assert!(String::from_utf8_lossy(&bob.download(build, "ledger.csv")).contains(SPONSOR));
+    let winners = workbook::Workbook::open(&bob.download(build, "winners.xlsx")).text();
+    assert!(winners.contains("红包编号"), "{winners}");
     let figures =
         workbook::Workbook::open(&bob.fetch(&of_event(build, "/figures"), &json!({ "language": "zh" })));
     let paid = ["活动", "新春红包雨", "已到账（元）", "2"].map(str::to_owned).to_vec();
@@ -121,4 +129,47 @@ fn a_treasury_that_has_lost_its_disk_goes_on_with_a_launch_and_keeps_the_files()
     let journal = bob.journal();
     assert!(journal.iter().any(|act| act.starts_with("bob download ledger.csv")), "{journal:?}");
     assert!(bob.get("desk/approvals").as_array().expect("a list").len() >= 3);
+}
+
+#[test]
+fn after_a_restore_the_same_passkeys_finish_the_event_and_an_earlier_request_is_void() {
+    let lost = paying_by_file();
+    let mut treasurers = Staff::treasurers(&lost);
+    let build = &launch(&treasurers);
+    win(&lost, "li");
+    let earlier = treasurers[0].request(finish(build), None);
+    eventually("li's packet is released", || {
+        (lost.json("payout status")["builds"][0]["owed_fen"] == PACKET_FEN).then_some(())
+    });
+    lost.run("backup save").expect(0);
+    lost.run("dev down").expect(0);
+
+    let into = tempfile::tempdir().expect("a directory");
+    let [store, key] = ["backup", "recovery.key"].map(|name| format!("{}/{name}", lost.dir()));
+    hongbao(&[
+        "backup",
+        "restore",
+        "--from",
+        &store,
+        "--recovery-key",
+        &key,
+        "--dir",
+        path(into.path()),
+        "--yes",
+    ])
+    .expect(0);
+    let _cluster = DevCluster::up_in(into, &["--backup", &store]);
+    treasurers.iter_mut().for_each(Staff::sign_in);
+    let [ada, bob] = &treasurers;
+    assert_eq!(bob.confirm(&earlier).expect_err("void")["code"], "conflict");
+    assert_eq!(bob.get(&earlier)["state"], "expired");
+
+    bob.second(&ada.request(json!({ "kind": "resume_payouts", "build": build }), None));
+    let finishing = ada.request(finish(build), None);
+    bob.confirm(&finishing).expect("confirmed");
+    let state = within(COMMAND_WITHIN, "the finish has stopped", || {
+        Some(bob.get(&finishing)).filter(|shown| shown["state"] != "running")
+    });
+    assert_eq!(state["progress"]["awaits_finance"], true, "{}", state["progress"]);
+    assert_eq!(ada.get(&of_event(build, ""))["wait"]["cause"], "export");
 }

@@ -74,8 +74,10 @@ impl Run {
     pub async fn finish(&self, desk: &Desk, words: &Words, secret: Option<&str>) -> Result<Ended> {
         let dir = &self.0.0;
         let mut command = child::this_program();
-        command.args(&words.0).args(["-o", "json", "--lang", "en", "--cluster"]).arg(&desk.cluster_file);
+        command.args(&words.0).args(["-o", "json", "--cluster"]).arg(&desk.cluster_file);
         command.env(shell::clerk::VARIABLE, "1");
+        // Unlike `--lang`, this leaves finance's workbooks in the language of the budget's.
+        command.env("LC_ALL", "C");
         for variable in [DIR_VARIABLE, CLUSTER_VARIABLE, TOKEN_VARIABLE] {
             command.env_remove(variable);
         }

@@ -23,9 +23,6 @@ use crate::sandbox::{self, INPUT, OUTPUT};
 
 pub(crate) const RESULT: &str = "inspection.json";
 
-/// Hints name this command, for which the office has a button.
-const TEMPLATE_COMMAND: &str = "hongbao plan init";
-
 /// The files to read, by their names in the folder.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Job {
@@ -51,16 +48,11 @@ impl Finding {
             en: en.to_owned(),
             zh: zh.map_or(en, |zh| zh).to_owned(),
         };
-        let mut hint = worded(&error.hint, error.chinese.as_ref().map(|it| &it.hint));
-        if hint.en.contains(TEMPLATE_COMMAND) {
-            hint =
-                worded("download the template, and fill that in", Some(&"请下载模板，按模板填写".to_owned()));
-        }
         Finding {
             line: Some(error.line).filter(|line| *line > 0),
             cell: error.cell.clone(),
             message: worded(&error.message, error.chinese.as_ref().map(|it| &it.message)),
-            hint: Some(hint),
+            hint: Some(worded(&error.hint, error.chinese.as_ref().map(|it| &it.hint))),
         }
     }
 

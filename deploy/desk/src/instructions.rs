@@ -18,6 +18,7 @@ use serde_json::Value;
 use ticket::digest::Digest;
 use world::UnixMs;
 
+use crate::context::Desk;
 use crate::drafts::Folder;
 use crate::inspect::Sketch;
 use crate::wish::Wish;
@@ -151,16 +152,16 @@ impl Case {
         found.context(ErrorKind::NotFound, "there is no such request")
     }
 
-    /// Returns its state in a cluster with this many treasurers.
-    pub fn state(&self, treasurers: usize, now: UnixMs) -> State {
+    pub fn state(&self, desk: &Desk) -> State {
+        let is_before_restore = self.statement.cluster != desk.cluster.disk_mark();
         match &self.progress {
             // A command may have ended before it could be stopped.
             Some(Progress { state: State::Done, .. }) => State::Done,
             _ if self.declined.is_some() => State::Declined,
             Some(progress) => progress.state,
-            None if self.confirmed.len() >= treasurers => State::Running,
+            None if self.confirmed.len() >= desk.treasurers() => State::Running,
             None if self.confirmed.is_empty() => State::Proposed,
-            None if self.expires() <= now => State::Expired,
+            None if self.expires() <= desk.now() || is_before_restore => State::Expired,
             None => State::Waiting,
         }
     }

@@ -62,7 +62,7 @@ async fn keep_running(desk: Arc<Desk>) {
         while tasks.try_join_next().is_some() {}
         running.retain(|_, task| !task.is_finished());
         for case in instructions::all(&desk.papers).unwrap_or_default() {
-            match (case.state(desk.treasurers(), desk.now()), running.get(&case.id)) {
+            match (case.state(&desk), running.get(&case.id)) {
                 (State::Declined, Some(task)) => task.abort(),
                 (state, None) if state.is_under_way() => {
                     running.insert(case.id.clone(), tasks.spawn(runner::run(Arc::clone(&desk), case)));
@@ -102,7 +102,7 @@ async fn update_records(desk: &Desk) -> Result<()> {
     }
     for case in instructions::all(papers)? {
         let is_old = case.statement.at_ms.plus(PROPOSALS_KEPT_FOR) < desk.now();
-        if is_old && case.state(desk.treasurers(), desk.now()) == State::Proposed {
+        if is_old && case.state(desk) == State::Proposed {
             case.discard(papers).await?;
         }
     }
@@ -141,7 +141,7 @@ async fn tell_news(desk: &Desk, told: &mut BTreeSet<String>) -> Result<()> {
 async fn news(desk: &Desk) -> Result<BTreeMap<String, News>> {
     let mut news = BTreeMap::new();
     for case in instructions::all(&desk.papers)? {
-        let state = case.state(desk.treasurers(), desk.now());
+        let state = case.state(desk);
         news.extend(news_of(&case, state, desk.now()).map(|it| (format!("{} {it:?}", case.id), it)));
     }
     let reader = desk.remote.reader();

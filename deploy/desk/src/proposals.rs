@@ -44,7 +44,7 @@ pub(crate) fn check_reason(reason: &str) -> Result<()> {
 /// Refuses an action while another one of its kind is open for the same event.
 pub(crate) fn check_alone(desk: &Desk, action: &Action) -> Result<()> {
     let is_open = |case: &Case| {
-        let state = case.state(desk.treasurers(), desk.now());
+        let state = case.state(desk);
         state == State::Waiting || state.is_under_way()
     };
     let is_alike = |other: &Action| match (other, action) {

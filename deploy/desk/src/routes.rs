@@ -130,6 +130,9 @@ async fn answer_person(visit: &Visit, method: &str, words: &[&str], body: Body) 
         ("POST", ["instructions", id, "decline"]) => {
             instructing::decline(visit, id, visit::read(body).await?).await
         }
+        ("POST", ["instructions", id, "download"]) => {
+            instructing::download(visit, id, visit::read(body).await?).await
+        }
         ("POST", ["instructions", id, "retry"]) => instructing::retry(visit, id).await,
         ("POST", ["approval"]) => instructing::begin_approval(visit, visit::read(body).await?),
         ("GET", ["approvals"]) => instructing::past_approvals(desk),

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::Path;
+use std::process::Command;
 use std::sync::{Arc, mpsc};
 
 use admin::backup::{Papers, Store};
@@ -10,7 +11,7 @@ use admin::config::Cluster;
 use admin::security::passkeys::RelyingParty;
 use admin::security::passkeys::testing::SoftKey;
 use serde_json::{Value, json};
-use tests::{DevCluster, PATIENCE, bearer, eventually};
+use tests::{Background, DevCluster, PATIENCE, bearer, eventually, program, run};
 use ticket::digest::Digest;
 
 use super::staff::{Staff, cluster, of_event, parts_of, stored_builds, win};
@@ -133,6 +134,25 @@ fn uploads_are_checked_without_the_treasurys_files_and_samples_are_not_launched(
 
     assert_eq!(code(ada.try_upload(draft, "../cluster.toml", b"")), "bad_request");
     assert_eq!(code(ada.try_upload(draft, "large.png", &vec![0; (32 << 20) + 1])), "bad_request");
+}
+
+#[test]
+fn the_process_that_reads_an_upload_has_caps_on_memory_and_time() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for folder in ["in", "out"] {
+        std::fs::create_dir(dir.path().join(folder)).expect("made");
+    }
+    // Nobody writes to it, so the process waits.
+    run(Command::new("mkfifo").arg(dir.path().join("in/profile.toml"))).expect(0);
+    let mut inspect = Command::new(program());
+    inspect.args(["treasury", "inspect"]).arg(dir.path()).arg(r#"{"profile":"profile.toml"}"#);
+    let reading = Background::start(&mut inspect);
+    eventually("it is capped", || {
+        let limits = std::fs::read_to_string(format!("/proc/{}/limits", reading.0.id())).expect("it runs");
+        let limits = Vec::from_iter(limits.split_whitespace()).join(" ");
+        let caps = ["Max cpu time 120 120", "Max data size 2147483648 2147483648"];
+        caps.iter().all(|cap| limits.contains(cap)).then_some(())
+    });
 }
 
 #[test]

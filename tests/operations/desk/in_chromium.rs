@@ -153,7 +153,7 @@ fn two_treasurers_and_marketing_take_an_event_from_the_template_to_its_statement
     has(&name, &["对账单", SPONSOR]);
     has(&String::from_utf8_lossy(&statement), &["6,000.00", "5,994.00"]);
     let winners = Workbook::open(&ada.download("#file-winners-xlsx").1).text();
-    has(&winners, &["li", "wu", "zhao"]);
+    has(&winners, &["红包编号", "li", "wu", "zhao"]);
     marketing.page.press("#tab-event");
     has(&Workbook::open(&marketing.download("#export_figures").1).text(), &[LATECOMER]);
     bob.page.press("#tab-journal");

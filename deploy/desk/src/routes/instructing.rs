@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use world::UnixMs;
 use world::subject::PersonRole::Treasurer;
 
-use super::visit::{Answer, Reasoned, Visit, json_answer};
+use super::visit::{Answer, Named, Reasoned, Visit, json_answer};
 use super::{preparing, previews};
 use crate::context::Desk;
 use crate::drafts::{Draft, Folder};
@@ -42,7 +42,7 @@ fn summary(desk: &Desk, case: &Case) -> Value {
         case.confirmed.iter().map(|it| json!({ "name": it.confirmation.name, "at_ms": it.at_ms }));
     json!({
         "id": case.id,
-        "state": case.state(desk.treasurers(), desk.now()),
+        "state": case.state(desk),
         "asked_by": case.instruction.asked_by,
         "asked_ms": case.statement.at_ms,
         "expires_ms": case.expires(),
@@ -87,6 +87,15 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Answer {
     json_answer(&shown)
 }
 
+/// Hands out a file as it was at the request, so that a treasurer can read what she confirms.
+pub(super) async fn download(visit: &Visit, id: &str, Named { name }: Named) -> Answer {
+    let papers = &visit.desk.papers;
+    let uploads = Case::open(papers, id)?.dossier(papers)?.folder.0;
+    let upload = uploads.into_iter().find(|upload| upload.name == name);
+    let upload = upload.context(ErrorKind::NotFound, "the request has no such file")?;
+    visit.hand_out(format!("{name} of request {id}"), papers.get_bytes(&upload.blob).await?.into()).await
+}
+
 pub(super) async fn propose(visit: &Visit, Proposal { wish, draft, reason }: Proposal) -> Answer {
     let desk = &visit.desk;
     let folder = match draft {
@@ -104,7 +113,7 @@ pub(super) async fn confirm(visit: &Visit, id: &str, Signature { assertion }: Si
     let turn = desk.filing.lock().await;
     let case = Case::open(&desk.papers, id)?;
     let is_own = case.instruction.asked_by == *name;
-    match case.state(desk.treasurers(), desk.now()) {
+    match case.state(desk) {
         // The answer to an earlier call may have been lost.
         _ if case.confirmed.iter().any(|it| it.confirmation.name == *name) => {}
         state @ (State::Proposed | State::Waiting) if is_own == (state == State::Proposed) => {
@@ -132,7 +141,7 @@ pub(super) async fn decline(visit: &Visit, id: &str, Reasoned { reason }: Reason
     let desk = &visit.desk;
     check_reason(&reason)?;
     let case = Case::open(&desk.papers, id)?;
-    match case.state(desk.treasurers(), desk.now()) {
+    match case.state(desk) {
         State::Declined => {}
         // A command that is stopped halfway leaves people guessing. A finish is made to be interrupted.
         State::Running if !matches!(case.dossier(&desk.papers)?.wish, Wish::Finish { .. }) => {
@@ -155,7 +164,7 @@ pub(super) async fn decline(visit: &Visit, id: &str, Reasoned { reason }: Reason
 pub(super) async fn retry(visit: &Visit, id: &str) -> Answer {
     let desk = &visit.desk;
     let case = Case::open(&desk.papers, id)?;
-    let state = case.state(desk.treasurers(), desk.now());
+    let state = case.state(desk);
     if state == State::Failed {
         check_alone(desk, &case.instruction.action)?;
     }

@@ -43,7 +43,9 @@ impl KeyPair {
     fn stored(tls: &Path, name: &str) -> Result<KeyPair> {
         let mut pair = KeyPair::without_key(tls, name)?;
         if pair.key_file.exists() {
-            pair.key = Zeroizing::new(read_secret(&RealDisk, &pair.key_file)?);
+            // As for the directory's other keys, if the identity that has wrapped them is missing.
+            let denied = |error: OpError| OpError::new(ErrorKind::Denied, error.message);
+            pair.key = Zeroizing::new(read_secret(&RealDisk, &pair.key_file).map_err(denied)?);
         }
         Ok(pair)
     }
