@@ -135,11 +135,11 @@ function decision(instruction, person) {
  * Lists the uploaded files as they were at the request, with the workbook and a bank's files first.
  * @param {Dossier} dossier
  */
-function uploads({ files, can_download }) {
+function uploads({ files }) {
   const ordered = [...files].sort((one, other) => Number(Boolean(other.slot)) - Number(Boolean(one.slot)));
   const items = ordered.slice(0, FILES_NAMED_MAX).map(({ name, slot, bytes, by }, at) => {
     const label = say('uploaded_file', slot ? baseName(name) : name, size(bytes), by);
-    return can_download ? buttonFor({ id: `fetch-${slot ?? at}`, action: 'fetch', value: name }, `↓ ${label}`, 'quiet') : element('span', {}, label);
+    return buttonFor({ id: `fetch-${slot ?? at}`, action: 'fetch', value: name }, `↓ ${label}`, 'quiet');
   });
   const rest = files.length > FILES_NAMED_MAX && element('small', {}, say('more_files', files.length - FILES_NAMED_MAX));
   return files.length > 0 && part('uploads', null, element('div.buttons', {}, items, rest));

@@ -97,7 +97,6 @@ export interface Case {
 export interface Dossier {
   wish: Wish;
   files: Upload[];
-  can_download?: boolean;
   sketch: Sketch | null;
   /** The JSON of the command's dry run. */
   preview: Record<string, any> | null;

@@ -9,11 +9,14 @@ import { callout, moment, money } from './parts.js';
 /** @import { Tone } from './parts.js' */
 /** @import { Failure, Words } from './types.js' */
 
-/** @param {string} message */
-function folded(message) {
+/**
+ * @param {string} message
+ * @param {boolean} namesTheFix True if only the message says which input is wrong.
+ */
+function folded(message, namesTheFix) {
   // A redraw would otherwise fold what the reader has opened.
   const isOpen = [...document.querySelectorAll('details[open] > .said')].some(({ textContent }) => textContent === message);
-  return element('details', { open: isOpen ? '' : null }, element('summary', {}, say('details')), element('small.said', { lang: 'en' }, message));
+  return element('details', { open: isOpen || namesTheFix ? '' : null }, element('summary', {}, say('details')), element('small.said', { lang: 'en' }, message));
 }
 
 /**
@@ -25,7 +28,7 @@ export function failure({ code, reason, fields = {}, message, step }, { tone = '
   const key = keys.find((key) => key && say(key) !== key) || 'error.error';
   const { until_ms, fen, by, event, office, file } = fields;
   const detail = (until_ms ? moment(until_ms, timezone) : null) ?? (fen === undefined ? null : money(fen)) ?? by ?? event ?? office ?? file ?? '–';
-  return callout(tone, element('b', {}, say(key, detail), remark), message && folded(message));
+  return callout(tone, element('b', {}, say(key, detail), remark), message && folded(message, key.endsWith('.bad_request')));
 }
 
 /** @type {Words} A key has a code or a reason, or a step and a code. `{0}` is the reason's main field. */

@@ -13,7 +13,7 @@ import { actor, badge, button, field, form, moment, nothing, sayCode, table, zon
 const PAGE_ROWS = 50;
 const READ_EVERY_MS = 60_000;
 /** @type {Record<string, Tone | undefined>} */
-const TONES = { done: 'good', failed: 'bad', routine: 'plain' };
+const TONES = { done: 'good', failed: 'bad', routine: 'plain', interrupted: 'plain' };
 const TREASURY = 'treasury';
 
 /** The actions that the console does not translate (`security/journal/action.rs` in crate `admin`). */
@@ -66,7 +66,14 @@ async function load() {
  * @param {Act} act
  */
 const isRoutine = ({ action, by, outcome }) => action === 'write to the books' && by === TREASURY && outcome === 'unknown';
-const outcomeOf = (/** @type {Act} */ act) => (isRoutine(act) ? 'routine' : act.outcome);
+
+/** @param {Act} act */
+function outcomeOf(act) {
+  // An amendment ends the treasury's run of releases too. It begins the next by itself, and a notice tells if it cannot.
+  const isInterrupted = act.action === 'finish releasing credits' && act.by === TREASURY && act.outcome === 'failed';
+  if (isInterrupted) return 'interrupted';
+  return isRoutine(act) ? 'routine' : act.outcome;
+}
 
 /** @param {Act} act */
 function describe(act) {

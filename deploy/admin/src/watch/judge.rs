@@ -128,12 +128,12 @@ fn treasury_notices(facts: &Facts) -> Vec<Notice> {
     let Some(treasury) = facts.running_treasury() else {
         let en =
             "No treasury runs, so nothing is backed up or released by itself. Start it on finance's machine.";
-        let zh = "财务服务未运行，不会自动备份和放款。请在财务的机器上启动它。";
+        let zh = "出纳服务未运行，不会自动备份和放款。请在财务的机器上启动它。";
         return vec![Notice::new(Code::TreasuryDown, en.to_owned(), zh.to_owned(), Some(Fix::StartTreasury))];
     };
     let notice = |text: &String| {
         let en = format!("The treasury reports: {text}");
-        let zh = format!("财务服务报告：{text}");
+        let zh = format!("出纳服务报告：{text}");
         Notice::new(Code::TreasuryProblem, en, zh, None)
     };
     treasury.all_problems().into_iter().map(notice).collect()

@@ -32,12 +32,12 @@ pub(super) fn snapshot_notice(facts: &Facts) -> Option<Notice> {
         let en = "A store (`backup init`) makes backups automatic. Until then, save snapshots outside the cluster.";
         (Fix::SaveSnapshot, en, "配置备份存储（backup init）后可自动备份。在此之前，请把快照保存到集群之外。")
     } else if facts.is_treasury_down() {
-        (Fix::StartTreasury, "Start the treasury on finance's machine.", "请在财务的机器上启动财务服务。")
+        (Fix::StartTreasury, "Start the treasury on finance's machine.", "请在财务的机器上启动出纳服务。")
     } else {
         (
             Fix::ListBackups,
             "Read the treasury's log, and check the store.",
-            "请查看财务服务的日志，并检查备份存储。",
+            "请查看出纳服务的日志，并检查备份存储。",
         )
     };
     Some(Notice::new(code, format!("{en} {advice_en}"), format!("{zh}{advice_zh}"), Some(fix)))

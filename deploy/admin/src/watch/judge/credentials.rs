@@ -52,14 +52,14 @@ fn treasury_notice(facts: &Facts) -> Option<Notice> {
              tls/treasury-office.key, and run `cluster apply`."
         );
         let zh = format!(
-            "财务服务管理页面的证书将在 {days} 天后到期。请替换 tls/treasury-office.crt 和 tls/treasury-office.key，\
+            "出纳服务管理页面的证书将在 {days} 天后到期。请替换 tls/treasury-office.crt 和 tls/treasury-office.key，\
              再运行 cluster apply。"
         );
         return Some(Notice::new(Code::TreasuryCertificateExpiring, en, zh, None));
     }
     let en =
         format!("The treasury's certificate expires in {days} days. Issue a new one, and copy it there.");
-    let zh = format!("财务服务的证书将在 {days} 天后到期。请签发新证书，并复制到财务的机器。");
+    let zh = format!("出纳服务的证书将在 {days} 天后到期。请签发新证书，并复制到财务的机器。");
     Some(Notice::new(Code::TreasuryCertificateExpiring, en, zh, Some(Fix::IssueCertificates)))
 }
 

@@ -27,7 +27,7 @@ struct Advice {
 const START_TREASURY: Advice = Advice {
     fix: Fix::StartTreasury,
     en: "Start the treasury on finance's machine.",
-    zh: "请在财务的机器上启动财务服务。",
+    zh: "请在财务的机器上启动出纳服务。",
 };
 const REPEAT_LAUNCH: Advice = Advice {
     fix: Fix::RepeatLaunch,
