@@ -2,8 +2,8 @@
 """Prints the licence notices of every library that is linked into the programs hongbao and hongbao-sim.
 
 The notices are the licence files in each crate's source. That includes those of C and C++ code that a crate bundles,
-such as RocksDB. A crate without such a file is listed with its authors under Apache-2.0 or MIT, if it offers one.
-Any other crate is an error, so that no package lacks a notice.
+such as RocksDB. A crate without such a file is listed with its authors under Apache-2.0, MIT or MPL-2.0, if it offers
+one. Any other crate is an error, so that no package lacks a notice.
 """
 
 import json
@@ -19,6 +19,7 @@ SOURCE_ENDINGS = {".rs", ".c", ".h", ".py", ".sh", ".toml", ".yml", ".tpl", ".go
 # librocksdb-sys bundles Snappy, which this build leaves out. RocksDB and its range tree offer the GPL or Apache-2.0,
 # and we take Apache-2.0.
 NOT_APPLICABLE = {"librocksdb-sys": re.compile(r"snappy/.*|rocksdb/COPYING|.*/COPYING\.A?GPLv\d")}
+DEBIANS_MPL = Path("/usr/share/common-licenses/MPL-2.0")
 RULE = "=" * 100
 
 
@@ -77,6 +78,8 @@ def standard_notice(crate: Crate, known: list[str]) -> str:
         if "MIT" in crate.licence:
             # The MIT licence without a copyright line, as many crates ship it.
             return next(text for text in known if text.startswith("Permission is hereby granted, free of charge"))
+        if crate.licence == "MPL-2.0":
+            return DEBIANS_MPL.read_text(encoding="utf-8").strip()
     sys.exit(f"{crate.name} {crate.version} has no licence file; add its licence, {crate.licence}, to {__file__}")
 
 
