@@ -164,7 +164,9 @@ fn each_role_does_only_its_part_until_it_is_revoked() {
     let support = ada.invite("客服", "support");
     let review = format!("v1/builds/{}/review", build.as_str().expect("a build"));
     let hold = |is_held: bool| json!({ "user": "li", "is_held": is_held, "reason": "风控" });
-    assert_eq!(code(marketing.try_post(&review, &hold(true))), "denied");
+    for person in [&marketing, &ada.invite("审计", "viewer")] {
+        assert_eq!(code(person.try_post(&review, &hold(true))), "denied");
+    }
     assert_eq!(code(support.try_post(&of_event(build, "/pause"), &json!({ "reason": "" }))), "denied");
     assert_eq!(code(marketing.try_propose(super::finish(build), None)), "denied");
     assert_eq!(code(support.try_post(&of_event(build, "/files"), &json!({}))), "denied");

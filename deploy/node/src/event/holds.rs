@@ -50,7 +50,7 @@ pub(crate) async fn review(admin: &AdminContext, build: BuildId, body: &[u8], by
         .any(|held| held == user);
     check_reviewer(role, is_held, has_lasting_hold)?;
     if admin.cluster.backup.is_none() {
-        let message = "without a backup store, a restore would lose this hold: use `hongbao payout hold`";
+        let message = "without a backup store, a restore would lose this hold: ask an operator";
         return Err(OpError::new(ErrorKind::Refused, message));
     }
     let configured = Way::of(admin.cluster.payout.as_ref().map(|settings| settings.backend));

@@ -270,6 +270,9 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
         let private = ["journals/c", "snapshot", "b/manifest", "b/backup", "b/files/n", "payer/check"];
         let is_private = private.iter().any(|end| call.ends_with(end));
         let expected = if call.starts_with("GET") && !is_private { 200 } else { 403 };
+        // These concern only the caller, except a review, whose endpoint refuses viewers.
+        let is_for_every_role =
+            ["invitations/", "sign-ins", "disclosures", "review"].iter().any(|it| call.contains(it));
         // Without certificates nothing tells nodes from people.
         if call.starts_with("PUT /v1/builds/b/journals")
             || call.contains("shares")
@@ -277,7 +280,7 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
             || call.ends_with("amounts")
         {
             assert_eq!(scene.send("certified viewer", &call, Value::Null).await.0, 403, "{call}");
-        } else if call != "GET /v1/people" && !call.contains("invitations/") {
+        } else if call != "GET /v1/people" && !is_for_every_role {
             assert_eq!(scene.send("vic", &call, Value::Null).await.0, expected, "{call}");
         }
     }
