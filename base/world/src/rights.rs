@@ -177,7 +177,7 @@ const ROWS: &[Row] = &[
     row(Admin, Command(Marketing), "POST", &["/v1/disclosures"]),
     row(Admin, Unrecorded(Marketing), "GET", &["/v1/builds/*/audience"]),
     row(Admin, Unrecorded(Support), "GET", &["/v1/orders/*"]),
-    // For one user at a time. The guard refuses viewers and operators.
+    // For one user at a time. The endpoint refuses viewers, and lets operators only hold.
     row(Admin, Command(Support), "POST", &["/v1/builds/*/review"]),
     // The recovery key's signature is the proof. The guard journals the appointment.
     row(Admin, Anybody, "POST", &["/v1/people/recovery"]),
