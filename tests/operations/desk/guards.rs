@@ -31,6 +31,24 @@ fn has_minted(cluster: &DevCluster) -> bool {
         || stored_builds(cluster) != json!([])
 }
 
+/// Returns the treasurer cy, whose passkey a node has added with an invitation's code that it has seen.
+fn puppet(cluster: &DevCluster, [ada, bob]: [&Staff; 2]) -> Staff {
+    let node = Staff::stranger(&ada.office, "cy");
+    let invited = ada.post("desk/invite", &json!({ "name": "cy", "role": "treasurer" }));
+    let (seen_code, _) = parts_of(invited["link"].as_str().expect("a link"));
+    let enrolment = json!({ "code": seen_code, "stamp": "", "token": node.token });
+    assert_eq!(code(node.try_post("desk/passkey/begin", &enrolment)), "not_found");
+    let party = RelyingParty::at(&node.office).expect("an office");
+    let (key, passkey) = SoftKey::registered(&party, &node.office);
+    let passkey = json!({ "token": node.token, "key": passkey });
+    let accept = json!({ "code": seen_code, "token": Digest::of(node.token.as_bytes()), "passkey": passkey });
+    let (_, accepted) =
+        cluster.ask(("a1", "admin"), "POST /v1/invitations/accept", &[], &accept.to_string()).json();
+    let approve = format!("POST /v1/approvals/{}", accepted["approval"].as_str().expect("a request"));
+    assert_eq!(cluster.ask(("a1", "admin"), &approve, &[&bearer(&bob.token)], "").status, 200);
+    Staff { key, ..node }
+}
+
 /// A control node sees every token, secret and signature that it checks, and can add any person with any passkey.
 #[test]
 fn a_compromised_node_gets_nothing_minted_and_nothing_handed_out() {
@@ -61,19 +79,7 @@ fn a_compromised_node_gets_nothing_minted_and_nothing_handed_out() {
     seen["stamp"] = json!("");
     assert_eq!(code(node.try_post("desk/sign-in/finish", &seen)), "denied");
 
-    let invited = ada.post("desk/invite", &json!({ "name": "cy", "role": "treasurer" }));
-    let (seen_code, _) = parts_of(invited["link"].as_str().expect("a link"));
-    let enrolment = json!({ "code": seen_code, "stamp": "", "token": node.token });
-    assert_eq!(code(node.try_post("desk/passkey/begin", &enrolment)), "not_found");
-    let party = RelyingParty::at(&node.office).expect("an office");
-    let (key, passkey) = SoftKey::registered(&party, &node.office);
-    let passkey = json!({ "token": node.token, "key": passkey });
-    let accept = json!({ "code": seen_code, "token": Digest::of(node.token.as_bytes()), "passkey": passkey });
-    let (_, accepted) =
-        cluster.ask(("a1", "admin"), "POST /v1/invitations/accept", &[], &accept.to_string()).json();
-    let approve = format!("POST /v1/approvals/{}", accepted["approval"].as_str().expect("a request"));
-    assert_eq!(cluster.ask(("a1", "admin"), &approve, &[&bearer(&bob.token)], "").status, 200);
-    let puppet = Staff { key, ..Staff::stranger(&node.office, "cy") };
+    let puppet = puppet(&cluster, [ada, bob]);
     assert_eq!(code(puppet.try_post("desk/sign-in/finish", &puppet.begin_sign_in())), "denied");
 
     assert_eq!(ada.confirm(&launching).expect("nothing new")["state"], "waiting");
@@ -94,10 +100,12 @@ fn a_confirmation_that_is_written_into_the_store_starts_nothing() {
         "denied"
     );
 
+    // The nodes would take this signature.
+    let assertion = puppet(&cluster, [ada, bob]).key.get(&ada.get(&launching)["options"]);
     let settings = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("readable");
     let store = Arc::new(Store::open(&settings, settings.backup.as_ref().expect("a store")).expect("opened"));
-    let note = format!("confirmed/{}/bob", launching.rsplit('/').next().expect("an id"));
-    let forged = json!({ "confirmation": { "name": "bob", "assertion": of_another }, "at_ms": 0 });
+    let note = format!("confirmed/{}/cy", launching.rsplit('/').next().expect("an id"));
+    let forged = json!({ "confirmation": { "name": "cy", "assertion": assertion }, "at_ms": 0 });
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         store.refresh().await.expect("read");
         Papers::of(store).set_note(&note, &forged).await.expect("written");
