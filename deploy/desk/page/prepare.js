@@ -36,7 +36,7 @@ const missing = new Set();
 let changes = 0;
 let checked = 0;
 let isChanging = false;
-/** What is being sent, in words. */
+/** The words for the upload that is under way. */
 let sending = '';
 let asksToDelete = false;
 let hasCopied = false;

@@ -51,7 +51,7 @@ export interface Draft {
   previews: string | null;
 }
 
-/** What a treasurer asks for (`wish.rs`). */
+/** A treasurer's wish (`wish.rs`). */
 export interface Wish {
   kind: string;
   build?: string;
@@ -62,7 +62,7 @@ export interface Wish {
   entry?: { sponsor: string; reference: string; yuan: string };
 }
 
-/** What the treasurers sign (`security/instruction.rs` in crate `admin`). */
+/** The action that the treasurers sign (`security/instruction.rs` in crate `admin`). */
 export interface Action {
   kind: string;
   build?: string;
@@ -93,7 +93,7 @@ export interface Case {
   progress: { step: string | null; error: Failure | null } | null;
 }
 
-/** What only an instruction's card needs. */
+/** The parts of an instruction that only its card needs. */
 export interface Dossier {
   wish: Wish;
   files: Upload[];

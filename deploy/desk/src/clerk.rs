@@ -46,7 +46,7 @@ impl Words {
     }
 }
 
-/// What a command has printed, and how it has ended. Some print a result before they fail.
+/// The output of a command, and its error. Some print a result before they fail.
 pub(crate) struct Ended {
     pub printed: Value,
     pub error: Option<OpError>,

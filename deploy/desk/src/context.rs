@@ -1,4 +1,4 @@
-//! What every part of the treasury's office works with.
+//! The state that all parts of the treasury's office share.
 
 use std::collections::BTreeMap;
 use std::path::{self, Path, PathBuf};

@@ -31,7 +31,7 @@ pub(crate) struct Dossier {
     pub wish: Wish,
     pub folder: Folder,
     pub sketch: Option<Sketch>,
-    /// What the command has printed in a dry run.
+    /// The output of the command's dry run.
     pub preview: Value,
 }
 

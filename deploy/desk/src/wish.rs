@@ -1,4 +1,4 @@
-//! What a treasurer asks for on a page, and the command that does it. Pure.
+//! A treasurer's wish from a page, and the command that fulfils it. Pure.
 //!
 //! Invariant: the preview and the deed are the same command, apart from `--dry-run`.
 

@@ -16,7 +16,7 @@ export const SHORT_ID_DIGITS = 8;
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { waiting: 'warn', approved: 'good', in_use: 'good', declined: 'bad' };
 
-/** What the treasury's page adds. */
+/** The additions of the treasury's page. */
 export const extension = {
   /** @type {Record<string, Approval>} Requests that the nodes have forgotten. */
   past: {},

@@ -15,7 +15,7 @@ export const TOKEN_BYTES = 32;
 /** @type {Record<string, string | undefined>} What the admin API's codes mean for an invitation. */
 const INVITATION_ERRORS = { not_found: 'no_invitation', conflict: 'invitation_used' };
 
-/** What the entrance shows. The treasury's entrance builds on it. */
+/** The state of the entrance. The treasury's entrance builds on it. */
 export const visit = {
   hasArrived: false,
   /** @type {Invitation | null} */

@@ -22,7 +22,7 @@ export interface Failure {
   step?: string;
 }
 
-/** What a click, a choice or a form does. It gets the element's `data-value`, or the text of the field, and all fields. */
+/** The handler of a click, a choice or a form. It gets the element's `data-value`, or the text of the field, and all fields. */
 export type Actions = Record<string, (value: string, fields: FormData) => void | Promise<void>>;
 
 /** One tab. */

@@ -1,4 +1,4 @@
-//! What the treasury's office refuses: a compromised node, wrong uploads, and people without the role.
+//! The refusals of the treasury's office: a compromised node, wrong uploads, and people without the role.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
