@@ -7,6 +7,8 @@ export interface HttpRequest {
   headers: Record<string, string>;
   body?: string;
   timeoutMs: number;
+  /** True if the request should outlive the page. A request function may ignore it. */
+  keepalive?: boolean;
 }
 
 export interface HttpResponse {
@@ -59,18 +61,47 @@ export interface Slot {
   end_at: string;
 }
 
+/** The brand's own words: on the big button, on a win, on a miss, and when the event is over. */
+export interface BrandWords {
+  button?: string;
+  win?: string;
+  miss?: string;
+  end?: string;
+}
+
+/** The pool of an event whose terms are published. */
+export interface Prizes {
+  count: number;
+  total_fen: number;
+  /** The largest possible packet. */
+  top_fen: number;
+}
+
 export interface PublicEvent {
   state: 'not_announced' | 'open' | 'paused' | 'over';
   id?: string;
   name?: string;
   timezone?: string;
   login_url?: string;
+  /** The address that signs `wx.config`, if the cluster uses WeChat's JS-SDK. */
+  wx_config_url?: string;
+  prizes?: Prizes;
   brand: {
+    /** Without it, users shake. */
+    game?: 'rain';
     title?: string;
+    description?: string;
     logo_url?: string;
     banner_url?: string;
+    background_url?: string;
+    packet_url?: string;
+    share_url?: string;
+    words?: BrandWords;
     colours: { background?: string; packet?: string; accent?: string };
+    /** A link is written `[text](https://…)`, or as a bare https address. */
     rules?: string;
+    /** One or more lines, with links as in `rules`. */
+    footer?: string;
     links: { sponsor: string; pages: string[]; url: string }[];
   };
   slots: Slot[];
@@ -96,6 +127,14 @@ export type Shaken = Look & (
   | { outcome: 'closed'; reason?: ClosedReason; next_slot_at?: string }
 );
 
+/** The facts by which the office counts an open. They do not change its outcome. */
+export interface Attribution {
+  /** The name of the link by which the user came. Nodes cut it to 40 characters. */
+  channel?: string;
+  /** True if the user has opened no packet in this event yet. */
+  first?: boolean;
+}
+
 export interface OpenedPacket {
   packet_id: string;
   amount_fen: number;
@@ -120,6 +159,8 @@ export interface PacketList {
   packets: ListedPacket[];
   more: boolean;
   chances?: Chances;
+  /** On the first page: the code by which support finds the user, like `7K3M9-QXD2T-04HBA`. */
+  support_code?: string;
 }
 
 export interface Confirmation {
@@ -171,6 +212,8 @@ export type OnRetry = (waitMs: number) => void;
 
 /** An error of the API. A lost answer has the code `no_answer`. */
 export class Refusal extends Error {
+  /** Takes the `error` of an answer. */
+  constructor(error: { code: string; message: string; retryable?: boolean; retry_after_ms?: number });
   code: string;
   retryable: boolean;
   retryAfterMs: number;
@@ -188,6 +231,10 @@ export class Client {
   logIn(token: string): void;
   /** Says whom a token claims to be for, beside the session's user; `first` if there is none. Ask before a link logs in an `other`. */
   userOf(token: string): 'same' | 'other' | 'first' | 'nobody';
+  /** Returns the time at which the token was issued, if it states one. Compare it with `now()`. */
+  issuedAt(): number | undefined;
+  /** Returns the time at which the token expires, if it states one. */
+  expiresAt(): number | undefined;
   /** Returns the nodes' time. Count down by it, because phones' clocks are often wrong. */
   now(): number;
   /** Returns the event's name, brand, timetable, limits and terms. It needs no token. */
@@ -195,7 +242,7 @@ export class Client {
   /** Shakes as soon as the node allows it. While a packet is unopened, it returns that packet. */
   shake(onRetry?: OnRetry): Promise<Shaken>;
   /** Opens the packet that was won. */
-  open(onRetry?: OnRetry): Promise<OpenedPacket>;
+  open(onRetry?: OnRetry, attribution?: Attribution): Promise<OpenedPacket>;
   /** Lists opened packets, newest first. If the node holds an unopened one, it sets `state.ticket`. */
   packets(query?: { after?: string; events?: 'all' }): Promise<PacketList>;
   /** Returns those of up to 20 opened packets that are settled. Use it after an open: it costs far less than a list. */
@@ -207,6 +254,10 @@ export class Client {
   withdraw(wechat?: WeChat, onRetry?: OnRetry): Promise<Dialogue | 'requested' | 'cannot_confirm' | 'slow'>;
   /** Returns the files to download, and how long to wait first. It does not verify the signature. */
   manifest(): Promise<{ manifest: Manifest; beginInMs: number }>;
+  /** Counts a visit from a channel; '' is none. It needs no token, makes one attempt, and never fails. */
+  countVisit(channel: string): Promise<void>;
+  /** Counts a click on an entry of `brand.links`, in the same way. The request outlives the page. */
+  countClick(channel: string, sponsor: string): Promise<void>;
 }
 
 /** Sends a request with `fetch`, in a browser or Node.js. */

@@ -36,6 +36,9 @@ const GROUPS_CHANGE_EVERY_MS = 3600000;
 /** First bytes of the tokens in which the user's number follows, and the characters that hold both. */
 const NUMBERED_FORMATS = [2, 3, 4];
 const NUMBERED_LENGTH = 12;
+/** The places of a token's times, and their length, in bytes (base/ticket/src/token.rs). */
+const TOKEN_TIMES = { iat: 17, exp: 25, length: 8 };
+const CLAIM_UNIT_MS = 1000;
 /** The layout of a countersignature, in bytes (base/ticket/src/countersign.rs). */
 const COUNTERSIGNATURE = { session: 49, allowance: 4, mac: 16, formatWithAllowance: 4 };
 /** Claims that differ between two logins of one user. */
@@ -111,6 +114,14 @@ export class Client {
     return userClaimsOf(this.state.token || '') || this.state.userClaims;
   }
 
+  issuedAt() {
+    return tokenTimeOf(this.state.token || '', 'iat');
+  }
+
+  expiresAt() {
+    return tokenTimeOf(this.state.token || '', 'exp');
+  }
+
   now() {
     return this.clock.now() + (this.aheadMs || 0);
   }
@@ -132,10 +143,10 @@ export class Client {
   }
 
   /** @type {Api.Client['open']} */
-  async open(onRetry) {
+  async open(onRetry, { channel, first } = {}) {
     const { ticket } = this.state;
     if (!ticket) throw new Error('there is no packet to open: shake first');
-    const answer = await this.retry(() => this.send(this.edge, OPEN, { ticket }), onRetry);
+    const answer = await this.retry(() => this.send(this.edge, OPEN, { ticket, channel, first }), onRetry);
     const isFinal = !(answer instanceof Refusal && answer.needsLogin);
     if (isFinal && this.state.ticket === ticket) this.update({ ticket: undefined });
     return served(answer).json;
@@ -191,6 +202,27 @@ export class Client {
   async manifest() {
     const { json, headers } = await this.askEach('v1/resources/manifest');
     return { manifest: json, beginInMs: Number(headers['hongbao-begin-in-ms']) || 0 };
+  }
+
+  /** @type {Api.Client['countVisit']} */
+  countVisit(channel) {
+    return this.count('v1/visit', { channel });
+  }
+
+  /** @type {Api.Client['countClick']} */
+  countClick(channel, sponsor) {
+    return this.count('v1/click', { channel, sponsor });
+  }
+
+  /** Sends a count. It bypasses `send`, so that its answer changes neither the edge nor the pace of shakes. */
+  async count(/** @type {string} */ path, /** @type {object} */ fields) {
+    const url = this.edge.url + path;
+    const body = JSON.stringify(fields);
+    try {
+      await this.options.request({ method: 'POST', url, headers: {}, body, timeoutMs: TIMEOUT_MS, keepalive: true });
+    } catch {
+      // A lost count must not stop the app.
+    }
   }
 
   /** @param {Api.State} changes */
@@ -479,6 +511,14 @@ function claimsOf(token) {
   /** @type {string} */
   const json = textOf(bytesOf(originalOf(token).split('.')[1] || ''));
   return parse(JSON.parse, json.replace(/("(?:[^"\\]|\\.)*")|[-\d][-+.\deE]*/g, (number, string) => string || `"${number}"`));
+}
+
+/** Returns a token's start or end in milliseconds, if the token states it. */
+function tokenTimeOf(/** @type {string} */ text, /** @type {'iat' | 'exp'} */ claim) {
+  const token = originalOf(text);
+  if (!numberOf(token)) return Number((claimsOf(token) || {})[claim]) * CLAIM_UNIT_MS || undefined;
+  const bytes = bytesOf(token).slice(TOKEN_TIMES[claim], TOKEN_TIMES[claim] + TOKEN_TIMES.length);
+  return bytes.length === TOKEN_TIMES.length ? Number(decimalOf(bytes)) : undefined;
 }
 
 /**

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { Client, connectAt, phaseAt } from '../hongbao.js';
+import { Client, connectAt, fetchRequest, phaseAt } from '../hongbao.js';
 
 const ok = (json, headers = {}) => ({ status: 200, headers, body: JSON.stringify(json) });
 const refusal = (status, code, more) => ({ ...ok({ error: { code, retryable: status === 503, ...more } }), status });
@@ -38,9 +38,9 @@ function scripted(answers, saved = {}, options = {}) {
     saved: { token: 'token', ...saved },
     save: (state) => Object.assign(saved, state),
     clock: { now: () => now, sleep: async (ms) => (now += ms), random: () => 0.25 },
-    async request({ url, method, headers, body }) {
+    async request({ url, method, headers, body, keepalive }) {
       assert.ok(requests.length < answers.length, `unexpected ${method} ${url}`);
-      requests.push({ edge: url[0], at: now, method, ...headers, ...JSON.parse(body ?? '{}') });
+      requests.push({ edge: url[0], url, at: now, method, keepalive, ...headers, ...JSON.parse(body ?? '{}') });
       return answers[requests.length - 1];
     },
     ...options,
@@ -226,6 +226,72 @@ test('the event is read without a token, and a cached answer does not set the ti
   await client.event();
   assert.deepEqual(sent('authorization'), [undefined, undefined]);
   assert.equal(client.now(), Date.parse(date));
+});
+
+test('an open sends its channel with every attempt', async () => {
+  const { client, sent } = scripted([LOST, OPENED], { ticket: 'T' });
+  await client.open(undefined, { channel: 'poster', first: true });
+  assert.deepEqual(sent('channel'), ['poster', 'poster']);
+  assert.deepEqual(sent('first'), [true, true]);
+});
+
+for (const token of ['token', undefined]) {
+  test(`a count names no user, with the token ${token}`, async () => {
+    const { client, sent } = scripted([ok({}), ok({})], { token });
+    await client.countVisit('poster');
+    await client.countClick('', 'Cedar Bank');
+    assert.deepEqual(sent('url'), ['a/v1/visit', 'a/v1/click']);
+    assert.deepEqual(sent('channel'), ['poster', '']);
+    assert.deepEqual(sent('sponsor'), [undefined, 'Cedar Bank']);
+    assert.deepEqual(sent('authorization'), [undefined, undefined]);
+    assert.deepEqual(sent('keepalive'), [true, true]);
+  });
+}
+
+test('the answer to a count changes neither the edge, the pace nor the clock', async () => {
+  const crowded = ok({ outcome: 'nothing' }, { 'hongbao-interval-ms': '3000' });
+  const upsetting = ok({}, { 'hongbao-level': '384', date: new Date(99000).toUTCString() });
+  const answers = [LOST, BUSY, refusal(404, 'not_found'), upsetting];
+  const { client, sent } = scripted([crowded, ...answers, NOTHING]);
+  await client.shake();
+  for (let counts = 0; counts < answers.length; counts++) await client.countVisit('poster');
+  await client.shake();
+  assert.equal(sent('edge').join(''), 'aaaaaa');
+  assert.equal(sent('at').at(-1), 3000);
+  assert.equal(client.now(), 3000);
+});
+
+test('a count survives a request function that throws', async () => {
+  const { client } = scripted([], {}, { request: () => assert.fail('broken') });
+  await client.countClick('poster', 'Cedar Bank');
+});
+
+test('fetch is asked to keep a click alive', async (context) => {
+  const fetch = context.mock.method(globalThis, 'fetch', async () => new Response('{}'));
+  await new Client({ edges: ['a'], request: fetchRequest }).countClick('poster', 'Cedar Bank');
+  assert.equal(fetch.mock.calls[0].arguments[1].keepalive, true);
+});
+
+test('a token tells its start and end, if it states them', () => {
+  const bytes = Buffer.alloc(105, 2);
+  bytes.writeBigUInt64BE(1799000000123n, 17);
+  bytes.writeBigUInt64BE(1799007200456n, 25);
+  const own = bytes.toString('base64url');
+  const timed = withClaims('{"sub":"ann","iat":1799000000,"exp":1799007200.5}');
+  for (const [token, times] of [
+    [own, [1799000000123, 1799007200456]],
+    [countersigned(own, 7n), [1799000000123, 1799007200456]],
+    [timed, [1799000000000, 1799007200500]],
+    [countersigned(timed, 'ann'), [1799000000000, 1799007200500]],
+    [withClaims('{"sub":"ann","exp":1799007200}'), [undefined, 1799007200000]],
+    [withClaims('{"sub":"ann","iat":null,"exp":"soon"}'), [undefined, undefined]],
+    [own.slice(0, 28), [undefined, undefined]],
+    ['token', [undefined, undefined]],
+    [undefined, [undefined, undefined]],
+  ]) {
+    const { client } = scripted([], { token });
+    assert.deepEqual([client.issuedAt(), client.expiresAt()], times, token);
+  }
 });
 
 test('a slot runs from its start until just before its end', () => {
