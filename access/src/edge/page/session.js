@@ -1,24 +1,32 @@
 // The user's session: the client, what outlives a reload, and the way to the login service and back.
 //
 // Invariants: no token stays in the address. Only the user changes the session to another user's. A login that fails
-// never sends the user round in circles.
+// never sends the user round in circles. The address keeps its query, by which marketing tells channels apart.
 
 import { Client, Refusal, fetchRequest } from '../../../js/hongbao.js';
 import { element, emit } from './dom.js';
 
 /** @import { Chances, Payout, PublicEvent, State } from '../../../js/hongbao.js' */
 /** @typedef {{ version: number, files: { name: string, digest: string, size_bytes: number, type: string }[] }} Picked */
+/** @typedef {{ loginAt?: number, loginQuery?: string, renewedFor?: number }} LoginTrip */
 
 const STORE = 'hongbao';
 /** The end of the path at which the edge takes a form with a token. */
 const ENTRANCE = '/enter';
 /** Time after a visit to the login service in which only the user starts another. */
 const LOGIN_PAUSE_MS = 60000;
+/** Time after leaving for the login service in which an arrival counts as the return from it. */
+const LOGIN_TRIP_MAX_MS = 1800000;
 
 export const isWeChat = /MicroMessenger/i.test(navigator.userAgent);
 
-/** @type {State & { picked?: Picked, loginAt?: number, offered?: string }} The values that outlive a reload. */
+/** @type {State & LoginTrip & { picked?: Picked, offered?: string }} The values that outlive a reload. */
 export const kept = stored() || {};
+
+/** The query of this visit. A login service that ignores `return_to` sends the user back without it. */
+const visitQuery = location.search || (hasLeftWithin(LOGIN_TRIP_MAX_MS) && kept.loginQuery) || '';
+const visitParameters = new URLSearchParams(visitQuery);
+export const channel = visitParameters.get('channel') || visitParameters.get('utm_source') || '';
 
 /** @type {{ event?: PublicEvent, chances?: Chances, payout?: Payout }} The node's last answers. */
 export const known = {};
@@ -58,8 +66,25 @@ export function keep(changes) {
   }
 }
 
+/**
+ * Returns true if the page left for the login service at most this long ago.
+ * @param {number} ms
+ */
+function hasLeftWithin(ms) {
+  return Math.abs(Date.now() - (kept.loginAt || 0)) < ms;
+}
+
 export const hasSession = () => Boolean(client.state.token) && !session.isRefused;
 export const loginUrl = () => known.event && known.event.login_url;
+export const wxConfigUrl = () => known.event && known.event.wx_config_url;
+/** Returns true if the cluster logs users in through WeChat, which refuses every other browser. */
+export const needsWeChat = () => Boolean(wxConfigUrl()) && !isWeChat;
+
+/** Returns the address of this visit as others may see it: with the query, and without the fragment. */
+export function pageAddress() {
+  const path = location.pathname.endsWith(ENTRANCE) ? location.pathname.replace(/[^/]*$/, '') : location.pathname;
+  return location.origin + path + visitQuery;
+}
 
 /**
  * Takes the token that came in the address, where it would be forwarded with the link, or in a posted form. Another
@@ -70,16 +95,16 @@ export function takeToken() {
   const form = element('form') && element('form').textContent;
   const isPosted = location.pathname.endsWith(ENTRANCE);
   const token = new URLSearchParams(form || location.hash.slice(1)).get('token') || '';
-  if (!token && !isPosted) return;
+  if (kept.loginQuery) keep({ loginQuery: undefined });
+  if (!token && !isPosted && location.search === visitQuery) return;
   const user = client.userOf(token);
   if (user === 'other') keep({ offered: token });
   else if (user !== 'nobody') client.logIn(token);
-  const address = location.origin + (isPosted ? location.pathname.replace(/[^/]*$/, '') : location.pathname);
   // WeChat may share the address at which a page was loaded, whatever the page has made of it since. A reload would
   // post the form again.
   session.isLeaving = (isWeChat || isPosted) && keep({});
-  if (session.isLeaving) location.replace(address);
-  else history.replaceState(null, '', address);
+  if (session.isLeaving) location.replace(pageAddress());
+  else history.replaceState(null, '', pageAddress());
 }
 
 /** Asks whether to change to the user whose token is offered, if there is one. The question is asked once. */
@@ -100,23 +125,28 @@ export async function askAboutOffer() {
   element('main').hidden = false;
 }
 
-/** Goes to the login service, which sends the user back with a token. */
-export function goToLogin() {
+/** Notes that the page leaves for the login service, and returns the address to go to. */
+export function beginLogin() {
   const address = new URL(String(loginUrl()));
-  address.searchParams.set('return_to', location.origin + location.pathname + location.search);
+  address.searchParams.set('return_to', pageAddress());
   // A login service cannot tell otherwise that this page takes a posted token.
   address.searchParams.set('token_by', 'form');
-  keep({ loginAt: Date.now() });
+  keep({ loginAt: Date.now(), loginQuery: visitQuery });
   session.isLeaving = true;
-  location.replace(address.href);
+  return address;
 }
 
-/** Goes to the login service if the user has no session, unless the user has just been there. */
+/** Goes to the login service, which sends the user back with a token. */
+export function goToLogin() {
+  location.replace(beginLogin().href);
+}
+
+/** Goes to the login service if the user's session has ended. A first visitor stays, and can read the rules. */
 export function logInIfNeeded() {
-  if (hasSession() || session.isLeaving || !loginUrl()) return;
-  const wasJustThere = Math.abs(Date.now() - (kept.loginAt || 0)) < LOGIN_PAUSE_MS;
-  // Without storage, the page could not tell that it has been there.
-  if (!wasJustThere && keep({})) goToLogin();
+  const hadSession = Boolean(client.state.token);
+  if (!hadSession || hasSession() || session.isLeaving || !loginUrl() || needsWeChat()) return;
+  // Without storage, the page could not tell that it has just been there.
+  if (!hasLeftWithin(LOGIN_PAUSE_MS) && keep({})) goToLogin();
 }
 
 /**
