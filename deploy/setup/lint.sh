@@ -30,20 +30,6 @@ without_tests() {
   grep -vE '(^|/)tests/'
 }
 
-# Prints the path of a directory with the packages of package-lock.json.
-node_tools() {
-  local dir
-  dir="${XDG_CACHE_HOME:-$HOME/.cache}/hongbao/lint-$(sha256sum <"$CONFIG/package-lock.json" | cut -c 1-16)"
-  if [ ! -d "$dir" ]; then
-    echo "installing eslint and tsc into $dir (once on this machine)" >&2
-    mkdir -p "$dir.partial"
-    cp "$CONFIG/package.json" "$CONFIG/package-lock.json" "$dir.partial"
-    (cd "$dir.partial" && npm ci --include=dev --ignore-scripts --no-audit --no-fund --loglevel=error) >&2 || return
-    mv "$dir.partial" "$dir"
-  fi
-  echo "$dir"
-}
-
 failed=()
 
 # Runs a check, and goes on if it fails: `check NAME COMMAND…`.
@@ -51,14 +37,14 @@ check() {
   "${@:2}" || failed+=("$1")
 }
 
-command -v npm >/dev/null || deploy/setup/system.sh "npm  eslint and tsc  command -v npm"
-tools=$(node_tools)
+tools=$("$CONFIG/tools.sh")
 # Node and tsc look for packages beside the file that imports them.
 ln -sfn "$tools/node_modules" "$CONFIG/node_modules"
 PATH="$tools/node_modules/.bin:$PATH"
 
 mapfile -t scripts < <(files '\.[cm]?js$')
-mapfile -t script_sources < <(files '\.[cm]?js$' | without_tests)
+# WeChat's typings clash with those of Node and browsers, so access/js/tests/package.js checks the mini program's types.
+mapfile -t script_sources < <(files '\.[cm]?js$' | without_tests | grep -v '^access/js/miniprogram/')
 check eslint eslint --config "$CONFIG/eslint.config.js" --max-warnings 0 "${scripts[@]}"
 check tsc tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --maxNodeModuleJsDepth 0 --target es2022 \
   --module nodenext --typeRoots "$CONFIG/node_modules/@types" --types node "${script_sources[@]}"

@@ -1,17 +1,19 @@
 // A page of a WeChat mini program that logs in, shakes, opens and withdraws. Set the two addresses below.
 
-/// <reference path="wx.d.ts" />
 /* global Page, wx */
 
 import { Client, Refusal, connectAt, phaseAt } from '../hongbao.js';
 
-/** @import { Options, WeChat } from '../hongbao.js' */
+/** @import { Options, Payout, WeChat } from '../hongbao.js' */
 
 const EDGE = 'https://edge.example';
 const LOGIN = 'https://login.example/wx-login';
 const LOGIN_TIMEOUT_MS = 10000;
 /** Longer timers overflow, and fire at once. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
+/** Bounds of the pause between two reads of the user's money. Finance can release it at any time. */
+const MONEY_PAUSE_FIRST_MS = 5000;
+const MONEY_PAUSE_MAX_MS = 120000;
 const STORE = 'hongbao';
 
 const PHASES = { running: '红包来了，快摇！', between_slots: '下一轮还未开始', paused: '活动暂停中', over: '活动已结束', not_announced: '敬请期待' };
@@ -33,7 +35,7 @@ const request = ({ method, url, headers, body, timeoutMs }) => new Promise((reso
     data: body,
     dataType: 'text',
     timeout: timeoutMs,
-    success: ({ statusCode, header, data }) => resolve({ status: statusCode, headers: header, body: data }),
+    success: ({ statusCode, header, data }) => resolve({ status: statusCode, headers: header, body: String(data) }),
     fail: () => resolve(null),
   });
 });
@@ -59,6 +61,16 @@ const client = new Client({
 
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let connectTimer;
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let moneyTimer;
+/** @type {Payout | undefined} */
+let payout;
+let isHidden = false;
+
+/** @param {ReturnType<typeof setTimeout> | undefined} timer */
+function cancel(timer) {
+  if (timer !== undefined) clearTimeout(timer);
+}
 
 /**
  * Makes a call, and repeats it after a login if the session is missing or has expired.
@@ -93,24 +105,49 @@ Page({
     this.setData({ message, isBusy: false, hasPacket: Boolean(client.state.ticket) });
   },
 
+  async readMoney() {
+    payout = await client.payout();
+    this.setData({ canWithdraw: payout.purses.some((purse) => purse.can_withdraw || purse.confirmation) });
+  },
+
+  /** Reads the user's money at growing intervals, so that the button appears once there is something to withdraw. */
+  watchMoney(pauseMs = MONEY_PAUSE_FIRST_MS) {
+    cancel(moneyTimer);
+    if (isHidden || (payout && !payout.enabled)) return;
+    const askedMs = (payout && payout.refresh_after_ms) || 0;
+    // The pause varies, so that the winners of one second do not return as one.
+    const waitMs = Math.max(pauseMs, askedMs) * (1 + Math.random());
+    moneyTimer = setTimeout(async () => {
+      await withSession(() => this.readMoney()).catch(() => {});
+      this.watchMoney(Math.min(2 * pauseMs, MONEY_PAUSE_MAX_MS));
+    }, waitMs);
+  },
+
   async onShow() {
+    isHidden = false;
     await this.run(async () => {
       const event = await client.event();
       this.setData({ title: event.brand.title || event.name || '' });
       const { name, until } = phaseAt(event, client.now());
       const connectInMs = name === 'between_slots' && until ? connectAt(until) - client.now() : 0;
-      clearTimeout(connectTimer);
+      cancel(connectTimer);
       if (connectInMs > 0 && connectInMs < TIMER_MAX_MS) {
         connectTimer = setTimeout(() => withSession(() => client.connect()).catch(() => {}), connectInMs);
       }
-      const { purses } = await client.payout();
-      this.setData({ canWithdraw: purses.some((purse) => purse.can_withdraw || purse.confirmation) });
+      await this.readMoney();
       return PHASES[name];
     });
+    this.watchMoney();
+  },
+
+  onHide() {
+    isHidden = true;
+    cancel(moneyTimer);
   },
 
   onUnload() {
-    clearTimeout(connectTimer);
+    this.onHide();
+    cancel(connectTimer);
   },
 
   async onShake() {
@@ -124,9 +161,11 @@ Page({
 
   async onOpen() {
     await this.run(async () => `¥${((await client.open()).amount_fen / 100).toFixed(2)}`);
+    this.watchMoney();
   },
 
   async onWithdraw() {
     await this.run(async () => WITHDRAWALS[await client.withdraw(wechat)]);
+    this.watchMoney();
   },
 });

@@ -1,4 +1,4 @@
-// The example's page with the client, in a context that has only the language, timers and a stand-in for `wx`.
+// The example's page with the client, in a context that has only the language, and stand-ins for timers and `wx`.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -17,13 +17,13 @@ const ANSWERS = {
   'POST /v1/payout': payout({ confirmation: BILL }),
 };
 
-/** Starts the mini program on a phone, and returns its page. */
-function launch(phone) {
+/** Starts the mini program on a phone, and returns its page. Its timers wait in `page.timers` for `page.wait()`. */
+function launch(phone, answers = ANSWERS) {
   const wx = {
     request({ method, url, header, success }) {
       const call = `${method} ${new URL(url).pathname}`;
       if (!/event|login/.test(call)) assert.equal(header.authorization, `Bearer ${TOKEN}`);
-      success({ statusCode: 200, header: {}, data: JSON.stringify(ANSWERS[call]) });
+      success({ statusCode: 200, header: {}, data: JSON.stringify(answers[call]) });
     },
     login: ({ success }) => success({ code: 'code' }),
     canIUse: () => true,
@@ -34,7 +34,20 @@ function launch(phone) {
     getStorageSync: (key) => phone[key] ?? '',
     setStorageSync: (key, value) => (phone[key] = value),
   };
-  const page = { setData: (data) => Object.assign(page.data, data) };
+  const timers = new Set();
+  const setTimeout = (wake, ms) => [...timers.add({ wake, ms })].at(-1);
+  const clearTimeout = (timer) => timers.delete(timer);
+  const page = {
+    timers,
+    setData: (data) => Object.assign(page.data, data),
+    async wait() {
+      assert.equal(timers.size, 1);
+      const [timer] = timers;
+      timers.clear();
+      await timer.wake();
+      return timer.ms;
+    },
+  };
   const modules = ['../hongbao.js', '../miniprogram/rain.js'].map((file) => readFileSync(new URL(file, import.meta.url)));
   const script = modules.join('').replace(/^import .*|^export /gm, '');
   runInNewContext(script, { wx, setTimeout, clearTimeout, Page: (members) => Object.assign(page, members) });
@@ -54,4 +67,42 @@ test('a mini program logs in, wins, opens after a restart, and withdraws', async
   assert.equal(page.data.message, '¥8.80');
   await page.onWithdraw();
   assert.equal(phone.confirmed, BILL.package);
+});
+
+test('the button appears when money is released, and goes when it is paid', async () => {
+  const answers = { ...ANSWERS, 'GET /v1/payout': payout({ can_withdraw: false }) };
+  const page = launch({}, answers);
+  await page.onShow();
+  await page.onShake();
+  await page.onOpen();
+  await page.wait();
+  assert.equal(page.data.canWithdraw, false);
+  answers['GET /v1/payout'] = payout({ can_withdraw: true });
+  await page.wait();
+  assert.equal(page.data.canWithdraw, true);
+  await page.onWithdraw();
+  answers['GET /v1/payout'] = payout({ can_withdraw: false });
+  await page.wait();
+  assert.equal(page.data.canWithdraw, false);
+});
+
+test('the money is read no sooner than nodes ask', async () => {
+  const page = launch({}, { ...ANSWERS, 'GET /v1/payout': { ...payout({}), refresh_after_ms: 600000 } });
+  await page.onShow();
+  assert.ok((await page.wait()) >= 600000);
+});
+
+test('a page that is hidden during a read stops reading', async () => {
+  const page = launch({});
+  await page.onShow();
+  const read = page.wait();
+  page.onHide();
+  await read;
+  assert.equal(page.timers.size, 0);
+});
+
+test('a cluster that pays nobody is asked once', async () => {
+  const page = launch({}, { ...ANSWERS, 'GET /v1/payout': { enabled: false, purses: [] } });
+  await page.onShow();
+  assert.equal(page.timers.size, 0);
 });
