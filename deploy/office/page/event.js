@@ -1,10 +1,11 @@
-// Marketing's view of an event: people, packets, money and page views. Operators can pause it here.
+// Marketing's view of an event: people, packets, money, page views and channels. Operators can pause it here.
 //
 // Invariant: an estimate is marked with ≈, and a figure that is not counted yet shows as a dash.
 
 import { bar, chart, element } from '../../monitor/src/console/draw.js';
 import { say, whole } from '../../monitor/src/console/words.js';
 import { change, hasRole, randomHex, read } from './api.js';
+import { channelActions, channelCard } from './channels.js';
 import { badge, button, field, form, moment, money, nothing, part, sayCode, stat, table, zoneOf } from './parts.js';
 
 /** @import { Child } from '../../monitor/src/console/draw.js' */
@@ -118,7 +119,7 @@ function totals(event, audience) {
     stat('winners', (opened?.is_estimate ? '≈' : '') + counted(opened?.winners), asOf),
     stat('opened', money(openedFen(event)), say('of_budget', money(event.funded_fen))),
     stat('paid', money(event.paid_fen)),
-    stat('views', counted(pages && sum(pages.map((page) => page.shown)))));
+    stat('views', counted(pages && sum(pages.map((page) => page.shown))), say('views_are')));
 }
 
 /**
@@ -157,7 +158,7 @@ function sponsorTable({ sponsors }, audience) {
 function pageTable({ pages }) {
   const rows = pages.map(({ page, sponsor, promised, shown }) =>
     [[page, promised !== null && progress(shown, promised)], sponsor ?? '–', counted(promised), whole(shown)]);
-  return rows.length > 0 && part('pages', null, table(['page', 'sponsor', '#promised', '#shown'], rows));
+  return rows.length > 0 && part('pages', element('small', {}, say('views_are')), table(['page', 'sponsor', '#promised', '#shown'], rows));
 }
 
 /**
@@ -179,9 +180,11 @@ export const eventView = (furtherButton) => ({
         form(`confirm_${intent.step}`, [element('p', {}, say(`effect.${intent.step}`)), field('reason')], button('cancel'))),
       totals(shown, audience),
       ...tables.map((content) => content && element('div.card', {}, content)),
+      audience && channelCard(audience.traffic, shown.timezone),
     ];
   },
   actions: {
+    ...channelActions,
     choose(build) {
       chosen = build;
       intent = null;

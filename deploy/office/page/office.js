@@ -8,6 +8,7 @@
 import { element, update } from '../../monitor/src/console/draw.js';
 import { addWords, chooseLanguage, say, switchLanguage } from '../../monitor/src/console/words.js';
 import { Refusal, hasRole, session } from './api.js';
+import { CHANNEL_WORDS } from './channels.js';
 import { invitationCode } from './entrance.js';
 import { FAILURE_WORDS, failure } from './failures.js';
 import { button, sayCode } from './parts.js';
@@ -215,7 +216,7 @@ export function start(served) {
   window.addEventListener('hashchange', onMove);
   window.addEventListener('redraw', showKeepingInput);
   window.addEventListener('reread', refresh);
-  [WORDS, FAILURE_WORDS, ...(site.words ?? [])].forEach(addWords);
+  [WORDS, FAILURE_WORDS, CHANNEL_WORDS, ...(site.words ?? [])].forEach(addWords);
   chooseLanguage();
   watchInput();
   act('arrive');

@@ -146,14 +146,16 @@ export function stat(id, value, note) {
  * Builds a table. On a phone each row becomes a list.
  * @param {string[]} columns Keys of the heads. A leading `#` aligns a column's figures.
  * @param {(Child | Child[])[][]} rows
+ * @param {{ rowAttributes?: Attributes[], foot?: Child[] }} more
  */
-export function table(columns, rows) {
+export function table(columns, rows, { rowAttributes = [], foot } = {}) {
   const heads = columns.map((column) => ({ kind: column.startsWith('#') ? 'number' : '', label: say(`column.${column.replace('#', '')}`) }));
   /** @type {(content: Child | Child[], at: number) => Element} */
   const cell = (content, at) => element(`td.${heads[at].kind}`, { 'data-label': heads[at].label }, element('div', {}, content));
   return element('table.sheet', {},
     element('thead', {}, element('tr', {}, heads.map(({ kind, label }) => element(`th.${kind}`, { scope: 'col' }, label)))),
-    element('tbody', {}, rows.map((row) => element('tr', {}, row.map(cell)))));
+    element('tbody', {}, rows.map((row, at) => element('tr', rowAttributes[at] ?? {}, row.map(cell)))),
+    foot && element('tfoot', {}, element('tr', {}, foot.map(cell))));
 }
 
 /**

@@ -248,9 +248,28 @@ export interface ActiveEvent {
 
 export type Counts = Record<number, { count: number; fen: number } | undefined>;
 
+/** Empty for visitors without one, and null for all channels that a node does not count singly. */
+export type Channel = string | null;
+export type Measure = 'visits' | 'winners' | 'packets' | 'fen' | 'clicks';
+export type Measures = Record<Measure, number>;
+
+export interface TrafficCell extends Measures {
+  /** The start of its step. */
+  at_ms: number;
+  channel: Channel;
+}
+
+export interface Traffic {
+  step_ms: number;
+  silent: string[];
+  cells: TrafficCell[];
+  clicks: { channel: Channel; sponsor: string; clicks: number }[];
+}
+
 export interface Audience {
   planned: Record<number, number | undefined>;
   pages: { page: string; sponsor: string | null; promised: number | null; shown: number }[];
   participants: { estimate: number; silent: string[] } | null;
   opened: { at_ms: number; winners: number; is_estimate: boolean; slots: Counts; sponsors: Counts } | null;
+  traffic?: Traffic | null;
 }

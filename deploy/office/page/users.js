@@ -21,7 +21,7 @@ let found = null;
 /** @type {{ build: string, step: 'hold' | 'free' } | null} The step that awaits its reason. */
 let intent = null;
 
-/** @param {string} id That of a user, a packet or an order. */
+/** @param {string} id A support code, or the id of a user, a packet or an order. */
 export async function lookUp(id) {
   intent = null;
   found = null;
@@ -103,6 +103,8 @@ function eventCard(event) {
     reviewControls(event));
 }
 
+const deletedNote = (/** @type {{ deleted: number }} */ { deleted }) => deleted > 0 && callout('plain', say('deleted_events', deleted));
+
 /** @type {View} */
 export const users = {
   role: 'support',
@@ -112,13 +114,18 @@ export const users = {
   draw() {
     const search = element('section.card.search', {}, form('look_up', [field('user')]));
     if (!found) return [search];
+    // A node knows a code's user only from an opened packet.
+    if (found.found_by === 'code' && found.events.length === 0) {
+      return [search, element('h2', { id: 'found' }, say('support_code', found.user)), callout('plain', say('code_without_packets')), deletedNote(found)];
+    }
+    const isTyped = !['code', 'packet', 'order'].includes(found.found_by);
     return [
       search,
       element('h2', { id: 'found' }, say('user', found.user)),
-      ['packet', 'order'].includes(found.found_by) && element('p.muted', { id: 'found-by' }, say(`found_by.${found.found_by}`)),
-      found.events.every(isEmpty) && callout('warn', say('may_be_mistyped')),
+      !isTyped && element('p.muted', { id: 'found-by' }, say(`found_by.${found.found_by}`)),
+      isTyped && found.events.every(isEmpty) && callout('warn', say('may_be_mistyped')),
       ...found.events.map(eventCard),
-      found.deleted > 0 && callout('plain', say('deleted_events', found.deleted)),
+      deletedNote(found),
       element('small', {}, say('allowance')),
       element('small', {}, say(found.events.length > 0 ? 'journals_lag' : 'no_event')),
     ];
