@@ -2,6 +2,7 @@
 """A login service for users inside WeChat (docs/apps/wechat.md). It turns WeChat's codes into session tokens.
 
     web page       GET /login -> WeChat -> GET /callback -> a form that posts the token to the campaign's page
+    JS-SDK         GET /wx-config?url=... -> the signed fields of wx.config
     mini program   wx.login -> POST /wx-login -> {"token": ...}
     nodes          GET /jwks
 
@@ -11,69 +12,43 @@ Replace `Allowances` with your own risk and task systems.
 
 import argparse
 import contextlib
+import functools
 import hashlib
-import html
 import json
 import secrets
 import sqlite3
 import sys
+import threading
 import time
+from collections import OrderedDict
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from http.client import HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit
-from urllib.request import urlopen
+from urllib.parse import parse_qsl, urlsplit
 
 import jwt
+from browser import Page, Trip, failure_page, hand_over_page
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from jwt.algorithms import OKPAlgorithm
+from rejection import FailedLogin, Outage, Rejection, outage
+from wechat import ConfigSigner, WeChat
 
 TOKEN_SECONDS = 30 * 60  # Short, because a lowered allowance counts only once the user's older tokens have expired.
 FORM_MARK = "form"  # Ends the state of a page that takes its token by a form.
 STATE_SECONDS = 5 * 60  # WeChat's codes last as long.
 STATE_COOKIE = "login_state"
-WECHAT_SECONDS_MAX = 5
+REPEAT_SECONDS = 30  # Time in which a browser may repeat its callback.
+REPEATS_KEPT_MAX = 50_000  # Twice the logins that WeChat allows in that time.
 IDLE_SECONDS_MAX = 10
 BODY_BYTES_MAX = 4096
 ALLOWANCE_MAX = 2**32 - 1
-BAD_CODE_ERRORS = (40029, 40163, 42003)  # Invalid, used, expired.
-RISKY_USER_ERROR = 40226
-
-TRY_AGAIN = "登录未完成，请重试。 The login did not finish: try again."
-BUSY = "暂时无法登录，请稍后再试。 You cannot log in just now: try again in a moment."
-BLOCKED = "此账号无法参加活动。 This account cannot take part."
-SNAPSHOT = "请点击“使用完整服务”。 This is WeChat's preview: choose the full service."
-
-# A browser keeps every address in its history, also those of redirects. It does not keep what a form posts.
-HAND_OVER = """<!doctype html>
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<form method="post" action="{action}">
-  <input type="hidden" name="token" value="{token}"><noscript><button>继续 Continue</button></noscript>
-</form>
-<script>document.forms[0].submit()</script>
-"""
-
-
-class Rejection(Exception):
-    """A request that gets no token, with a sentence for the user."""
-
-    def __init__(self, status: HTTPStatus, message: str) -> None:
-        super().__init__(message)
-        self.status = status
-
-
-class BadCode(Rejection):
-    """A code that WeChat does not accept."""
-
-
-def outage(cause: str) -> Rejection:
-    """Log a failure for the operator, and return what the user is told."""
-    print(f"login: {cause}", file=sys.stderr)
-    return Rejection(HTTPStatus.SERVICE_UNAVAILABLE, BUSY)
+PLAIN_TEXT = {"content-type": "text/plain; charset=utf-8"}
+JSON = {"content-type": "application/json"}
+HTML = {"content-type": "text/html; charset=utf-8"}
 
 
 @dataclass(frozen=True)
@@ -108,47 +83,44 @@ class Allowances:
 
 
 @dataclass(frozen=True)
-class WeChat:
-    """One service account or mini program. A person has a different openid in each."""
+class Redemption:
+    began_at: float
+    openid: Future[str] = field(default_factory=Future)
 
-    app_id: str
-    secret: str = field(repr=False)
-    open_url: str
-    api_url: str
 
-    def authorize_url(self, callback: str, state: str) -> str:
-        # WeChat accepts the parameters only in this order. The scope snsapi_base shows no dialog.
-        query = {
-            "appid": self.app_id,
-            "redirect_uri": callback,
-            "response_type": "code",
-            "scope": "snsapi_base",
-            "state": state,
-        }
-        return f"{self.open_url}/connect/oauth2/authorize?{urlencode(query)}#wechat_redirect"
+class Redemptions:
+    """The codes that were just redeemed. WeChat accepts a code once, but on Android it may send a callback twice."""
 
-    def openid(self, path: str, **code: str) -> str:
-        """Redeem a code. WeChat reports errors in the body, with status 200."""
-        query = urlencode({"appid": self.app_id, "secret": self.secret, **code, "grant_type": "authorization_code"})
-        try:
-            with urlopen(f"{self.api_url}{path}?{query}", timeout=WECHAT_SECONDS_MAX) as response:
-                answer = json.loads(response.read(BODY_BYTES_MAX))
-        except (OSError, HTTPException, ValueError) as error:
-            cause = str(error).replace(query, "...")
-            raise outage(f"no usable answer from {self.api_url}{path}: {cause}") from None
-        match answer:
-            case {"errcode": errcode} if errcode in BAD_CODE_ERRORS:
-                raise BadCode(HTTPStatus.UNAUTHORIZED, TRY_AGAIN)
-            case {"errcode": errcode} if errcode == RISKY_USER_ERROR:
-                raise Rejection(HTTPStatus.FORBIDDEN, BLOCKED)
-            case {"errcode": errcode} if errcode != 0:
-                raise outage(f"WeChat answered {path} with error {errcode}: {answer.get('errmsg')}")
-            case {"is_snapshotuser": 1}:
-                # The openid is that of a virtual account, not the person's.
-                raise Rejection(HTTPStatus.FORBIDDEN, SNAPSHOT)
-            case {"openid": str(openid)} if openid:
-                return openid
-        raise outage(f"WeChat answered {path} without an openid")
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self.clock = clock
+        self.lock = threading.Lock()
+        self.recent: OrderedDict[bytes, Redemption] = OrderedDict()  # The oldest is first.
+
+    def once(self, callback: str, redeem: Callable[[], str]) -> str:
+        """Return the openid for a callback. Its repetitions wait for the first one's outcome, and share it."""
+        key = hashlib.sha256(callback.encode()).digest()
+        with self.lock:
+            own = Redemption(self.clock())
+            while self.recent and next(iter(self.recent.values())).began_at <= own.began_at - REPEAT_SECONDS:
+                self.recent.popitem(last=False)
+            first = self.recent.setdefault(key, own)
+            if len(self.recent) > REPEATS_KEPT_MAX:
+                self.recent.popitem(last=False)
+        if first is own:
+            try:
+                own.openid.set_result(redeem())
+            except Exception as error:
+                own.openid.set_exception(error)
+                if isinstance(error, Outage):
+                    # The code may still be unused.
+                    with self.lock:
+                        self.recent.pop(key, None)
+        return first.openid.result()
+
+
+def state_of(cookie: str) -> str:
+    """Return the state for a cookie. It is a digest, so that a callback's address does not give the cookie away."""
+    return hashlib.sha256(cookie.encode()).hexdigest()
 
 
 class Signer:
@@ -180,8 +152,11 @@ class Signer:
 class Server(ThreadingHTTPServer):
     request_queue_size = 1024
     url: str
-    page_url: str | None
+    page: Page
+    has_page: bool
     wechat: WeChat
+    config_signer: ConfigSigner
+    redemptions: Redemptions
     allowances: Allowances
     signer: Signer
 
@@ -194,8 +169,8 @@ class Handler(BaseHTTPRequestHandler):
     timeout = IDLE_SECONDS_MAX
 
     def do_GET(self) -> None:
-        web = {"/login": self.login, "/callback": self.callback} if self.server.page_url else {}
-        self.route({"/jwks": self.jwks, **web})
+        web = {"/login": self.login, "/callback": self.callback, "/wx-config": self.wx_config}
+        self.route({"/jwks": self.jwks, **(web if self.server.has_page else {})})
 
     def do_POST(self) -> None:
         self.route({"/wx-login": self.wx_login})
@@ -207,44 +182,83 @@ class Handler(BaseHTTPRequestHandler):
                 raise Rejection(HTTPStatus.NOT_FOUND, "There is nothing at this path.")
             routes[path]()
         except Rejection as rejection:
-            self.respond(rejection.status, {"content-type": "text/plain; charset=utf-8"}, str(rejection))
+            self.respond(rejection.status, PLAIN_TEXT, str(rejection))
+
+    def parameters(self) -> dict[str, str]:
+        _, _, query = self.path.partition("?")
+        return dict(parse_qsl(query))
 
     def jwks(self) -> None:
         self.respond_json(self.server.signer.key_set())
 
     def login(self) -> None:
         """Send the browser to WeChat. The cookie keeps a forwarded callback from logging its reader in."""
-        takes_form = ("token_by", "form") in parse_qsl(urlsplit(self.path).query)
+        parameters = self.parameters()
+        secret = secrets.token_hex()
         # WeChat allows only letters and digits.
-        state = secrets.token_hex() + (FORM_MARK if takes_form else "")
-        cookie = f"{STATE_COOKIE}={state}; Max-Age={STATE_SECONDS}; HttpOnly; SameSite=Lax"
+        state = state_of(secret) + (FORM_MARK if parameters.get("token_by") == "form" else "")
+        cookie = f"{STATE_COOKIE}={secret}; Max-Age={STATE_SECONDS}; HttpOnly; SameSite=Lax"
         if self.server.url.startswith("https:"):
             cookie += "; Secure"
-        location = self.server.wechat.authorize_url(f"{self.server.url}/callback", state)
+        callback = Trip.read(parameters).added_to(f"{self.server.url}/callback")
+        location = self.server.wechat.authorize_url(callback, state)
         self.respond(HTTPStatus.FOUND, {"location": location, "set-cookie": cookie})
 
     def callback(self) -> None:
         """Send the browser back to the page, with a token if the callback is its own."""
-        query = dict(parse_qsl(urlsplit(self.path).query))
-        # Python's cookie parser gives up at the first odd cookie of another application on this domain.
-        cookies = [cookie.strip() for cookie in self.headers.get("cookie", "").split(";")]
-        is_own = "state" in query and f"{STATE_COOKIE}={query['state']}" in cookies
-        if is_own and "code" in query:
-            with contextlib.suppress(BadCode):
-                openid = self.server.wechat.openid("/sns/oauth2/access_token", code=query["code"])
-                self.hand_over(self.server.token(openid), by_form=query["state"].endswith(FORM_MARK))
-                return
-        # A forwarded or reloaded callback returns without a token, and the page starts a new login.
-        self.respond(HTTPStatus.FOUND, {"location": str(self.server.page_url)})
-
-    def hand_over(self, token: str, *, by_form: bool) -> None:
-        """Bring the token to the page. A form keeps it out of the browser's history, but not every page takes one."""
-        page = str(self.server.page_url)
-        if by_form:
-            form = HAND_OVER.format(action=html.escape(urljoin(page, "enter")), token=html.escape(token))
-            self.respond(HTTPStatus.OK, {"content-type": "text/html; charset=utf-8"}, form)
+        parameters = self.parameters()
+        trip = Trip.read(parameters)
+        state = parameters.get("state", "")
+        code = parameters.get("code")
+        by_form = state.endswith(FORM_MARK)
+        if not code or not self.has_cookie_of(state.removesuffix(FORM_MARK)):
+            self.send_back(trip)
+            return
+        redeem = functools.partial(self.server.wechat.openid, "/sns/oauth2/access_token", code=code)
+        try:
+            openid = self.server.redemptions.once(f"{state} {code}", redeem)
+            token = self.server.token(openid)
+        except FailedLogin as failure:
+            self.explain(failure, trip, by_form=by_form)
         else:
-            self.respond(HTTPStatus.FOUND, {"location": f"{page}#token={token}"})
+            self.hand_over(token, trip, by_form=by_form)
+
+    def has_cookie_of(self, state: str) -> bool:
+        # Python's cookie parser gives up at the first odd cookie of another application on this domain.
+        cookies = [cookie.strip().partition("=") for cookie in self.headers.get("cookie", "").split(";")]
+        return any(name == STATE_COOKIE and state_of(value) == state for name, _, value in cookies)
+
+    def send_back(self, trip: Trip, fragment: str = "") -> None:
+        self.respond(HTTPStatus.FOUND, {"location": self.server.page.address(trip.query) + fragment})
+
+    def hand_over(self, token: str, trip: Trip, *, by_form: bool) -> None:
+        """Bring the token to the page. A form keeps it out of the browser's history, but not every page takes one."""
+        if by_form:
+            entrance = self.server.page.address(trip.query, for_form=True)
+            self.respond(HTTPStatus.OK, HTML, hand_over_page(entrance, token))
+        else:
+            self.send_back(trip, f"#token={token}")
+
+    def explain(self, failure: FailedLogin, trip: Trip, *, by_form: bool) -> None:
+        """Show why a login failed. A user who only came to renew a token goes back, because the old one still works."""
+        if trip.is_renewal:
+            self.send_back(trip)
+            return
+        page_url = self.server.page.address(trip.query)
+        text = failure_page(failure, trip, page_url=page_url, login_url=f"{self.server.url}/login", by_form=by_form)
+        self.respond(failure.status, HTML, text)
+
+    def wx_config(self) -> None:
+        """Sign `wx.config` for the page. Another site with a signature could use the JS-SDK in the account's name."""
+        url = self.parameters().get("url", "")
+        # The page reads failures too: they tell it that this service is up.
+        readers = {"access-control-allow-origin": self.server.page.origin}
+        try:
+            if not self.server.page.has_address(url):
+                raise Rejection(HTTPStatus.FORBIDDEN, "Send the address of --page-url as `url`, without a fragment.")
+            self.respond(HTTPStatus.OK, JSON | readers, json.dumps(self.server.config_signer.sign(url)))
+        except Rejection as rejection:
+            self.respond(rejection.status, PLAIN_TEXT | readers, str(rejection))
 
     def wx_login(self) -> None:
         match self.read_json():
@@ -263,7 +277,7 @@ class Handler(BaseHTTPRequestHandler):
         return None
 
     def respond_json(self, body: object) -> None:
-        self.respond(HTTPStatus.OK, {"content-type": "application/json"}, json.dumps(body))
+        self.respond(HTTPStatus.OK, JSON, json.dumps(body))
 
     def respond(self, status: HTTPStatus, headers: dict[str, str], text: str = "") -> None:
         body = text.encode()
@@ -288,8 +302,12 @@ def serve(options: argparse.Namespace) -> None:
     api_url = options.wechat_url or "https://api.weixin.qq.com"
     with Server((options.host, options.port), Handler) as server:
         server.url = options.url.rstrip("/")
-        server.page_url = options.page_url
+        server.has_page = bool(options.page_url)
+        if server.has_page:
+            server.page = Page(options.page_url)
         server.wechat = WeChat(options.app_id, secret, open_url, api_url)
+        server.config_signer = ConfigSigner(server.wechat)
+        server.redemptions = Redemptions()
         server.signer = Signer(options.key_file, options.url, options.audience)
         server.allowances = Allowances(options.database)
         server.allowances.create()
