@@ -24,7 +24,7 @@ export const isWeChat = /MicroMessenger/i.test(navigator.userAgent);
 export const kept = stored() || {};
 
 /** The query of this visit. A login service that ignores `return_to` sends the user back without it. */
-const visitQuery = location.search || (hasLeftWithin(LOGIN_TRIP_MAX_MS) && kept.loginQuery) || '';
+const visitQuery = location.search || (isBackFromLogin() && kept.loginQuery) || '';
 const visitParameters = new URLSearchParams(visitQuery);
 export const channel = visitParameters.get('channel') || visitParameters.get('utm_source') || '';
 
@@ -74,6 +74,10 @@ function hasLeftWithin(ms) {
   return Math.abs(Date.now() - (kept.loginAt || 0)) < ms;
 }
 
+function isBackFromLogin() {
+  return kept.loginQuery !== undefined && hasLeftWithin(LOGIN_TRIP_MAX_MS);
+}
+
 export const hasSession = () => Boolean(client.state.token) && !session.isRefused;
 export const loginUrl = () => known.event && known.event.login_url;
 export const wxConfigUrl = () => known.event && known.event.wx_config_url;
@@ -95,7 +99,8 @@ export function takeToken() {
   const form = element('form') && element('form').textContent;
   const isPosted = location.pathname.endsWith(ENTRANCE);
   const token = new URLSearchParams(form || location.hash.slice(1)).get('token') || '';
-  if (kept.loginQuery) keep({ loginQuery: undefined });
+  // A user who gives up on a slow login must not be sent straight back there.
+  if (isBackFromLogin()) keep({ loginAt: Date.now(), loginQuery: undefined });
   if (!token && !isPosted && location.search === visitQuery) return;
   const user = client.userOf(token);
   if (user === 'other') keep({ offered: token });
