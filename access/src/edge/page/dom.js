@@ -1,5 +1,11 @@
 // Helpers for the document. Invariant: strings become text, never markup.
 
+/** The browser's storage for what is no part of the session. */
+const NOTES = 'hongbao-notes';
+const TOAST_MS = 5000;
+
+/** @typedef {{ isSoundOn?: boolean, visits?: Record<string, number>, support?: { code: string, token: string } }} Notes */
+
 /** @param {string} id */
 export const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
@@ -11,6 +17,32 @@ export const sleep = (ms) => new Promise((wake) => setTimeout(wake, ms));
  * @param {number} ms
  */
 export const jittered = (ms) => ms * (1 + Math.random());
+
+/**
+ * @param {number} low
+ * @param {number} high
+ */
+export const randomBetween = (low, high) => low + Math.random() * (high - low);
+
+export const prefersStillness = () => matchMedia('(prefers-reduced-motion: reduce)').matches;
+
+/** @returns {Notes} */
+export function readNotes() {
+  try {
+    return JSON.parse(String(localStorage.getItem(NOTES))) || {};
+  } catch {
+    return {};
+  }
+}
+
+/** @param {Notes} changes */
+export function writeNotes(changes) {
+  try {
+    localStorage.setItem(NOTES, JSON.stringify({ ...readNotes(), ...changes }));
+  } catch {
+    // Storage is full or switched off. The page works without its notes.
+  }
+}
 
 /**
  * Replaces the content of an element.
@@ -34,6 +66,15 @@ export function make(tag, ...parts) {
 }
 
 /**
+ * Sets variables that page.css reads.
+ * @param {HTMLElement} target
+ * @param {Record<string, string | number>} variables
+ */
+export function setVariables(target, variables) {
+  for (const [name, value] of Object.entries(variables)) target.style.setProperty(`--${name}`, String(value));
+}
+
+/**
  * Isolates a name in a sentence, whichever direction its script has.
  * @param {string} name
  */
@@ -51,6 +92,21 @@ export const isBusy = (id) => element(id).getAttribute('aria-busy') === 'true';
 export function whileBusy(id, work) {
   element(id).setAttribute('aria-busy', 'true');
   return work.finally(() => element(id).setAttribute('aria-busy', 'false'));
+}
+
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let toastTimer;
+
+/**
+ * Shows a remark at the top of the screen for a few seconds.
+ * @param {string} remark
+ * @param {'' | 'pointing' | 'lasting'} [kind] It points to the app's menu, or stays until the next tap elsewhere.
+ */
+export function showToast(remark, kind = '') {
+  clearTimeout(toastTimer);
+  element('toast').className = kind;
+  fill('toast', remark);
+  if (kind !== 'lasting') toastTimer = setTimeout(() => fill('toast'), TOAST_MS);
 }
 
 // To Safari before 15.4 a dialog is an unknown element, which page.css shows by its attribute.

@@ -3,8 +3,8 @@
 // Invariant: a sponsor's script runs only in a frame without an origin, and never while a packet is unopened.
 
 import { Refusal } from '../../../js/hongbao.js';
-import { element, emit, fill, jittered, make, named, sleep } from './dom.js';
-import { attempt, client, hasSession, keep, kept, known } from './session.js';
+import { element, emit, fill, jittered, make, named, prefersStillness, sleep } from './dom.js';
+import { attempt, channel, client, hasSession, keep, kept, known } from './session.js';
 import { text } from './texts.js';
 
 /** @import { Look, Manifest } from '../../../js/hongbao.js' */
@@ -151,7 +151,7 @@ function artworkOf({ page, kind, sponsor }) {
   }
   file.url = file.url || URL.createObjectURL(file.blob);
   if (!file.isVideo) return [Object.assign(make('img'), { alt: label, src: file.url })];
-  const autoplay = !matchMedia('(prefers-reduced-motion: reduce)').matches;
+  const autoplay = !prefersStillness();
   const video = Object.assign(make('video'), { controls: true, muted: true, playsInline: true, autoplay, src: file.url });
   video.setAttribute('aria-label', label);
   return [video];
@@ -166,6 +166,7 @@ function linkOf({ page, sponsor }) {
   const link = links.find((one) => one.sponsor === sponsor && (!page || one.pages.includes(page)));
   if (!link) return [];
   const anchor = make('a', ...text.visit(named(link.sponsor)));
+  anchor.onclick = () => void client.countClick(channel, link.sponsor);
   return [Object.assign(anchor, { href: link.url, target: '_blank', rel: 'noopener noreferrer sponsored' })];
 }
 

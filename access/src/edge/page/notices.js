@@ -44,7 +44,7 @@
    * @param {ErrorEvent} event
    */
   function onError(event) {
-    if (event.target instanceof HTMLScriptElement && event.target.getAttribute('src') === SCRIPT) {
+    if (event.target instanceof HTMLScriptElement && String(event.target.getAttribute('src')).split('?')[0] === SCRIPT) {
       element('main').setAttribute('hidden', '');
       element('not-loaded').removeAttribute('hidden');
     } else if (String(event.filename).indexOf(SCRIPT) !== -1) {
@@ -71,6 +71,6 @@
     element('main').setAttribute('hidden', '');
     element('too-old').removeAttribute('hidden');
     // The user may forward the link, which must carry no token.
-    history.replaceState(null, '', location.pathname);
+    history.replaceState(null, '', location.pathname + location.search);
   }
 })();

@@ -4,13 +4,17 @@
 // from Safari 13 and Chrome 70 on, which deploy/setup/lint/browsers.js checks.
 
 import { Refusal } from '../../../js/hongbao.js';
-import { goToRules, showBrand } from './brand.js';
-import { closeDialog, element, fill, isBusy, isDialogOpen, jittered, named, on, openDialog, sleep, whileBusy } from './dom.js';
+import { copyLink, goToRules, prolongVisit, reportVisit, sharePage, showBrand } from './brand.js';
+import { celebrate, playSound, startSound } from './celebration.js';
+import { closeDialog, element, fill, isBusy, isDialogOpen, jittered, named, on, openDialog, setVariables, sleep, whileBusy } from './dom.js';
 import { fillFrame, illustrate, preDownload } from './media.js';
-import { askAboutOffer, attempt, client, goToLogin, hasSession, known, logInIfNeeded, loginUrl, session, takeToken } from './session.js';
+import { followRound, isRainEvent, isRaining, showMiss, showRain, showSum, startRain } from './rain.js';
+import { keepLoginFresh } from './renewal.js';
+import { askAboutOffer, attempt, channel, client, goToLogin, hasSession, kept, known, logInIfNeeded, loginUrl, needsWeChat, session, takeToken } from './session.js';
 import { language, moneyText, retryText, text } from './texts.js';
 import { followEvent, learnPhase, phase, readEvent } from './timetable.js';
-import { followPacket, list, listUntilAnswered, refreshMoney, showMoney, watchMoney, withdraw } from './winnings.js';
+import { startWeChat } from './wechat.js';
+import { followPacket, hasOpenedNone, isWithdrawing, list, listUntilAnswered, recallCode, refreshMoney, showMoney, watchMoney, withdraw } from './winnings.js';
 
 /** Time for which the page waits for its brand before it appears without it. */
 const BRAND_WITHIN_MS = 2000;
@@ -20,6 +24,10 @@ const EARLY_SHAKE_EVERY_MS = 10000;
 const NEW_CHANCES_AFTER_MS = 10000;
 /** Taps that follow each other within this time are all meant for the packet. */
 const TAPPING_MS = 700;
+/** The second tap of a double tap lands within this distance of the first. */
+const DOUBLE_TAP_PX = 40;
+/** Time in which a finger that is still chasing the rain cannot close an amount. */
+const AMOUNT_GUARD_MS = 1500;
 /** A jolt is a change of acceleration of this many m/s². Two of them in quick succession are a shake. */
 const JOLT_FORCE = 12;
 const JOLTS_WITHIN_MS = 500;
@@ -27,6 +35,9 @@ const VIBRATION_MS = 200;
 
 let shakenAt = -Infinity;
 let tappedAt = -Infinity;
+let openedAt = -Infinity;
+/** The last press. It is chasing if no pause separates it from a tap on a falling packet. */
+let press = { at: -Infinity, x: 0, y: 0, isDouble: false, isChasing: false };
 let joltAt = -Infinity;
 /** @type {number[] | undefined} */
 let lastMotion;
@@ -45,7 +56,9 @@ function vibrate() {
 
 function loginText() {
   if (!loginUrl()) return text.unauthorized;
-  return session.isLeaving ? text.loggingIn : text.loggedOut;
+  if (needsWeChat()) return text.openInWeChat;
+  if (session.isLeaving) return text.loggingIn;
+  return client.state.token || kept.loginAt ? text.loggedOut : text.welcome;
 }
 
 /** Returns the sentence that tells the user what can be done now. */
@@ -55,6 +68,7 @@ function situation() {
   const limit = reachedLimit();
   if (limit) return text.limits[limit] || text.limits.allowance;
   if (phase && phase.name !== 'running') return text[phase.name];
+  if (isRainEvent()) return isRaining() ? text.how : text.tap;
   // Browsers tell only secure pages how they are moved.
   return isSecureContext ? text.how : text.tap;
 }
@@ -63,15 +77,21 @@ function situation() {
 function showSituation() {
   // A user who has just opened a packet sees its amount first.
   if (!isDialogOpen() || client.state.ticket) logInIfNeeded();
+  showRain(canWin());
+  showSum();
   if (situation() !== shownSituation) fill('status', situation());
   shownSituation = situation();
   const chances = hasSession() && !isIn('over') ? known.chances : undefined;
   fill('chances', chances && chances.left ? text.chances(chances.left, text.scopes[chances.limit] || '') : '');
   const canRenew = chances && reachedLimit() === 'allowance';
   fill('login', canRenew ? text.renew : text.logIn);
-  element('login').hidden = !loginUrl() || (hasSession() && !canRenew);
-  element('shake').toggleAttribute('disabled', !hasSession());
-  const isIdle = Boolean(phase) && !canWin();
+  const offersLogin = Boolean(loginUrl() && (!hasSession() || canRenew));
+  element('login').hidden = !offersLogin || needsWeChat();
+  element('copy').hidden = !offersLogin || !needsWeChat();
+  element('main').classList.toggle('gated', offersLogin);
+  element('shake').toggleAttribute('disabled', !hasSession() && !offersLogin);
+  const isInviting = hasSession() ? canWin() : offersLogin && isIn('running');
+  const isIdle = Boolean(phase) && !isInviting;
   element('shake').classList.toggle('idle', isIdle);
   fill('call', isIdle ? text.idle : text.shake);
 }
@@ -87,7 +107,7 @@ function showAdvert(look) {
   illustrate('advert', look);
   keepPlace();
   const artwork = element('advert').querySelector('img, video');
-  if (!artwork) return;
+  if (!artwork || isRaining()) return;
   artwork.addEventListener(artwork.matches('img') ? 'load' : 'loadedmetadata', () => {
     keepPlace();
     element('stage').scrollIntoView({ block: 'nearest' });
@@ -103,16 +123,22 @@ function onPhase() {
     sleep(jittered(NEW_CHANCES_AFTER_MS)).then(() => list());
   }
   if (!isIn('running')) showAdvert({});
+  followRound();
   showSituation();
   if (hasWaited && canWin()) {
     fill('status', text.now);
+    playSound('start');
     vibrate();
   }
 }
 
 function onEvent() {
   if (known.event) showBrand(known.event);
+  element('sound').hidden = !isRainEvent();
+  followRound();
   showSituation();
+  reportVisit();
+  startWeChat();
 }
 
 /** Counts a win against the known chances. A win without any shows that they were out of date. */
@@ -138,6 +164,7 @@ async function shake() {
   if (answer.outcome !== 'closed' && answer.limit) known.chances = { left: 0, limit: answer.limit };
   showSituation();
   showAdvert(answer);
+  if (answer.outcome !== 'closed') showMiss();
   if (answer.outcome === 'closed' && !answer.reason) fill('status', text.starting);
   else if (!canWin()) fill('status', situation());
   else if (answer.sponsor) fill('status', ...text.page(named(answer.sponsor)));
@@ -147,21 +174,40 @@ async function shake() {
 /** Shows the packet that was won and is not opened. */
 function showPacket() {
   const { sponsor } = client.state;
+  const words = known.event && known.event.brand.words;
   fill('status', text.won);
   fill('from', ...(sponsor ? text.from(named(sponsor)) : [text.won]));
+  fill('wish', ...(sponsor && words && words.win ? [words.win] : []));
+  element('won').classList.toggle('with-wish', element('wish').hasChildNodes());
   showAdvert({});
   illustrate('card', client.state);
   fill('amount');
-  fill('credit');
+  fill('credit', text.sealed);
+  element('won').classList.remove('shaped');
   element('won').classList.add('sealed');
   element('open').hidden = false;
   element('done').hidden = true;
   openDialog();
+  showRain(canWin());
+  playSound('packet');
+}
+
+/**
+ * Tells page.css the shape of a poster that has loaded, so that the packet fits around it on a low screen.
+ * @param {Event} event
+ */
+function fitToPoster({ target }) {
+  const { naturalWidth, naturalHeight, videoWidth, videoHeight } = /** @type {HTMLImageElement & HTMLVideoElement} */ (target);
+  const ratio = naturalWidth / naturalHeight || videoWidth / videoHeight;
+  element('won').classList.toggle('shaped', ratio > 0);
+  setVariables(element('won'), { ratio });
 }
 
 async function openPacket() {
   if (isBusy('open')) return;
-  const answer = await whileBusy('open', attempt(client.open((ms) => fill('credit', retryText(ms)))));
+  const opening = client.open((ms) => fill('credit', retryText(ms)), { channel, first: hasOpenedNone() });
+  const answer = await whileBusy('open', attempt(opening));
+  openedAt = performance.now();
   if (isDialogOpen()) illustrate('card', client.state);
   if (answer instanceof Refusal) {
     fill('credit', answer.needsLogin ? loginText() : text.refusals[answer.code] || text.invalid);
@@ -171,6 +217,7 @@ async function openPacket() {
     fill('credit', text.pending);
     showSituation();
     followPacket(answer, client.state.sponsor || '').then(refreshMoney);
+    celebrate();
   }
   element('won').classList.remove('sealed');
   element('open').hidden = true;
@@ -191,10 +238,41 @@ function onMotion({ accelerationIncludingGravity: now, timeStamp }) {
 
 /** Shakes, and asks for the phone's motion where that takes a tap (iOS). Tapping works without it. */
 function onTap() {
+  if (!hasSession()) return needsWeChat() ? copyLink() : goToLogin();
   tappedAt = performance.now();
   const sensor = /** @type {{ requestPermission?: () => Promise<string> }} */ (self.DeviceMotionEvent || {});
-  if (sensor.requestPermission) sensor.requestPermission().then(() => addEventListener('devicemotion', onMotion), () => {});
+  if (sensor.requestPermission && !isRainEvent()) sensor.requestPermission().then(() => addEventListener('devicemotion', onMotion), () => {});
   shake();
+}
+
+/** Shakes for a tap on a falling packet. Returns false if it is too early: such a tap is dropped, and not queued. */
+function onCatch() {
+  const { shakenAt: answeredAt, intervalMs } = /** @type {typeof client & { shakenAt: number, intervalMs: number }} */ (client);
+  if (isBusy('shake') || Math.abs(Date.now() - answeredAt) < intervalMs) return false;
+  shake();
+  return true;
+}
+
+/** @param {PointerEvent} event */
+function notePress({ clientX: x, clientY: y, target }) {
+  const at = performance.now();
+  const isQuick = at - press.at < TAPPING_MS;
+  const isDouble = isQuick && Math.hypot(x - press.x, y - press.y) < DOUBLE_TAP_PX;
+  const isChasing = element('rain').contains(/** @type {Node} */ (target)) || (isQuick && press.isChasing);
+  press = { at, x, y, isDouble, isChasing };
+  if (target !== element('toast')) fill('toast');
+}
+
+/**
+ * Returns true if a click only continues the user's tapping. One by a key or a screen reader has no `detail`.
+ * @param {MouseEvent} click
+ */
+const isStray = (click) => click.detail > 0 && (press.isDouble || press.isChasing);
+
+/** @param {Event} event */
+function swallow(event) {
+  event.preventDefault();
+  event.stopPropagation();
 }
 
 /**
@@ -202,16 +280,34 @@ function onTap() {
  * @param {MouseEvent} click
  */
 function onAdvertTap(click) {
-  if (performance.now() > tappedAt + TAPPING_MS) return;
-  click.preventDefault();
-  onTap();
+  if (performance.now() <= tappedAt + TAPPING_MS) {
+    swallow(click);
+    onTap();
+  } else if (isRaining() ? isStray(click) : click.detail > 0 && press.isChasing) {
+    swallow(click);
+  }
 }
 
-function listen() {
+/** @param {MouseEvent} click */
+function onDone(click) {
+  if (isStray(click) && performance.now() < openedAt + AMOUNT_GUARD_MS) return;
+  closeDialog();
+}
+
+/** Keeps a tapping finger and a held key from hiding an amount, and from following a sponsor's link. */
+function guardTaps() {
+  addEventListener('pointerdown', notePress, true);
+  element('advert').addEventListener('click', onAdvertTap, true);
+  element('card').addEventListener('click', (click) => isStray(click) && swallow(click), true);
+  element('won').addEventListener('keydown', (event) => event.repeat && ['Enter', ' '].includes(event.key) && swallow(event));
+}
+
+function listenToControls() {
   element('shake').onclick = onTap;
-  element('advert').onclick = onAdvertTap;
   element('open').onclick = openPacket;
-  element('done').onclick = closeDialog;
+  element('done').onclick = onDone;
+  element('copy').onclick = copyLink;
+  element('share').onclick = sharePage;
   element('withdraw').onclick = withdraw;
   element('login').onclick = goToLogin;
   element('to-rules').onclick = goToRules;
@@ -221,10 +317,20 @@ function listen() {
     fill('status', situation());
     if (!isDialogOpen()) illustrate('card', {});
   });
+  for (const loaded of ['load', 'loadedmetadata']) element('card').addEventListener(loaded, fitToPoster, true);
+}
+
+function listen() {
+  listenToControls();
+  guardTaps();
+  startRain(onCatch, showSituation);
+  startSound();
   addEventListener('message', fillFrame);
   addEventListener('keydown', ({ key, target }) => key === ' ' && target === document.body && shake());
   addEventListener('devicemotion', onMotion);
   document.addEventListener('visibilitychange', () => document.hidden || refreshMoney());
+  document.addEventListener('visibilitychange', () => document.hidden && prolongVisit());
+  addEventListener('pagehide', prolongVisit);
   on('session', showSituation);
   on('chances', showSituation);
   on('phase', onPhase);
@@ -247,13 +353,17 @@ async function start() {
   for (const place of document.querySelectorAll('[data-text]')) {
     place.textContent = String(text[/** @type {keyof typeof text} */ (place.getAttribute('data-text'))]);
   }
+  element('sound').setAttribute('aria-label', text.sound);
+  element('share').setAttribute('aria-label', text.share);
   await askAboutOffer();
+  recallCode();
   const reading = readEvent();
   await Promise.race([reading, sleep(BRAND_WITHIN_MS)]);
   lastPhase = phase;
   listen();
   onEvent();
   followEvent();
+  keepLoginFresh(() => !canWin() && !isDialogOpen() && !isBusy('shake') && !isWithdrawing());
   element('main').classList.remove('loading');
   if (hasSession()) {
     listUntilAnswered();

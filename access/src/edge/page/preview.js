@@ -3,6 +3,7 @@
 // Invariant: the preview makes no request and stores nothing, so it runs in a sandbox.
 
 const SAMPLE_FEN = 88;
+const SAMPLE_CODE = '7K3M9-QXD2T-04HBA';
 
 /** @type {{ event: import('../../../js/hongbao.js').PublicEvent, sponsors: string[] }} */
 const { event, sponsors } = JSON.parse(String(/** @type {HTMLElement} */ (document.getElementById('plan')).textContent));
@@ -22,7 +23,9 @@ const ANSWERS = {
     packets.unshift({ ...packet, sponsor: sponsor(), state: 'credited', opened_at: now() });
     return packet;
   },
-  packets: () => ({ packets, more: false }),
+  packets: () => ({ packets, more: false, support_code: SAMPLE_CODE }),
+  visit: () => ({}),
+  click: () => ({}),
   payout: () => ({ enabled: false, purses: [] }),
   manifest: () => ({ version: 0, files: [] }),
 };

@@ -5,7 +5,7 @@
 import { Refusal, connectAt, phaseAt } from '../../../js/hongbao.js';
 import { element, emit, fill, jittered, make } from './dom.js';
 import { asRefusal, client, known } from './session.js';
-import { countdownText, dateFormat, momentText, text, timeFormat } from './texts.js';
+import { countdownText, dayText, momentText, text, timeText } from './texts.js';
 
 /** @import { Phase, Shaken, Slot } from '../../../js/hongbao.js' */
 
@@ -90,12 +90,18 @@ function showTime() {
  * @param {number} current Index of the running or next round.
  */
 function roundOf(slot, index, current) {
-  const start = new Date(slot.start_at);
   const isLive = index === current && phase && phase.name === 'running';
-  const remark = isLive ? text.live : dateFormat.format(start);
-  const round = make('li', make('b', timeFormat.format(start)), make('small', index < current ? text.ended : remark));
+  const remark = isLive ? text.live : dayText(slot.start_at, client.now());
+  const round = make('li', make('b', timeText(slot.start_at)), make('small', index < current ? text.ended : remark));
   if (index === current) round.setAttribute('aria-current', 'step');
   return round;
+}
+
+/** @param {Slot} slot */
+function periodText({ start_at: start, end_at: end }) {
+  const now = client.now();
+  const isOneDay = dayText(start, now) === dayText(end, now);
+  return `${momentText(start, now)} – ${isOneDay ? timeText(end) : momentText(end, now)}`;
 }
 
 /** Shows the nearest rounds above the packet, and all of them below. */
@@ -106,7 +112,7 @@ function showRounds() {
   const current = isOver ? slots.length : slots.filter((slot) => Date.parse(slot.end_at) <= from).length;
   const first = Math.max(0, Math.min(current - 1, slots.length - ROUNDS_SHOWN));
   fill('rounds', ...slots.slice(first, first + ROUNDS_SHOWN).map((slot, at) => roundOf(slot, first + at, current)));
-  const times = slots.map((slot) => `${momentText(slot.start_at)} – ${momentText(slot.end_at)}`);
+  const times = slots.map(periodText);
   fill('all-rounds', ...times.map((time, index) => make('li', make('span', text.round(index + 1)), make('small', time))));
   element('timetable').hidden = !slots.length;
 }

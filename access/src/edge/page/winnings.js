@@ -1,13 +1,12 @@
-// Shows the user's packets and money, keeps them current, and withdraws through WeChat's bridge.
+// Shows the user's packets and money, keeps them current, and withdraws.
 
 import { Refusal } from '../../../js/hongbao.js';
-import { element, emit, fill, isBusy, jittered, make, named, sleep, whileBusy } from './dom.js';
-import { attempt, client, hasSession, isWeChat, known } from './session.js';
+import { element, emit, fill, isBusy, jittered, make, named, readNotes, sleep, whileBusy, writeNotes } from './dom.js';
+import { attempt, client, hasSession, known } from './session.js';
 import { momentText, moneyText, retryText, text } from './texts.js';
+import { obstacleToConfirming, requestTransfer } from './wechat.js';
 
 /** @import { Confirmation, Dialogue, ListedPacket, OpenedPacket, Purse } from '../../../js/hongbao.js' */
-/** @typedef {{ err_msg?: string, checkResult?: string | object }} BridgeResult */
-/** @typedef {{ invoke(name: string, argument: object, answer: (result?: BridgeResult) => void): void }} Bridge */
 
 const CREDIT_PAUSE_FIRST_MS = 1000;
 const CREDIT_PAUSE_MAX_MS = 20000;
@@ -15,15 +14,15 @@ const LOOKED_AT_MAX = 20;
 const LIST_PAUSE_FIRST_MS = 2000;
 const MONEY_PAUSE_FIRST_MS = 1000;
 const POLL_PAUSE_MAX_MS = 60000;
-const BRIDGE_WITHIN_MS = 3000;
-const TRANSFER = 'requestMerchantTransfer';
-
-const webView = /** @type {{ WeixinJSBridge?: Bridge, __wxjs_environment?: string }} */ (self);
 
 /** @type {string | undefined} The packet that was opened last. */
 let lastOpened;
 /** @type {ListedPacket[]} The packets that are shown, newest first. */
 let shownPackets = [];
+/** True once a list has come, so that the shown packets are the user's newest. */
+let hasList = false;
+/** The code by which support finds the user. Older nodes send none. */
+let supportCode = '';
 /** The packets that a look has found in the books. */
 const settledIds = new Set();
 /** True if a shown packet waits for the organiser to release it for payment. */
@@ -31,6 +30,8 @@ let awaitsRelease = false;
 /** The builds whose purses were shown. Those stay, so that the user sees their money arrive. */
 const shownBuilds = new Set();
 let shownSums = '';
+/** The confirmations that WeChat has not answered. */
+let confirmingCount = 0;
 let moneyPause = MONEY_PAUSE_FIRST_MS;
 /** True if the money has to be asked for although the last answer expected no change. */
 let isMoneyStale = true;
@@ -52,8 +53,41 @@ function progressOf({ state, progress, paid_fen: paid }) {
 /** @param {ListedPacket} packet */
 function lineOf(packet) {
   const upper = [named(packet.sponsor), moneyText(packet.amount_fen)].map((cell) => make('span', cell));
-  const lower = [momentText(packet.opened_at), progressOf(packet), text.number(packet.packet_id)];
+  const lower = [momentText(packet.opened_at, client.now()), progressOf(packet)];
+  if (!supportCode) lower.push(text.number(packet.packet_id));
   return make('li', ...upper, ...lower.map((cell) => make('small', cell)));
+}
+
+/**
+ * Shows the user's support code, and remembers it with the token that tells whose it is.
+ * @param {string} code
+ */
+function showCode(code) {
+  supportCode = code;
+  fill('code', code);
+  element('support').hidden = false;
+  writeNotes({ support: { code, token: String(client.state.token) } });
+}
+
+/** Shows the code of the last visit, since users call support when no list comes. Forgets another user's. */
+export function recallCode() {
+  const { support } = readNotes();
+  if (!support) return;
+  if (client.userOf(support.token) === 'same') showCode(support.code);
+  else writeNotes({ support: undefined });
+}
+
+/** Returns true only if a list has shown that the user has no packet in this event. */
+export const hasOpenedNone = () => hasList && !shownPackets.length;
+
+/**
+ * Returns the packets that the user has opened since a moment, or undefined if some of them may not be shown.
+ * @param {number} moment
+ */
+export function packetsSince(moment) {
+  const since = shownPackets.filter((packet) => Date.parse(packet.opened_at) >= moment);
+  const isComplete = hasList && (element('more').hidden || since.length < shownPackets.length);
+  return isComplete ? since.filter((packet) => packet.state !== 'rejected') : undefined;
 }
 
 const lastListed = () => shownPackets.map((packet) => packet.packet_id).pop();
@@ -91,6 +125,7 @@ export async function list(after) {
   fill('none', answer instanceof Refusal && answer.retryable && !hasNoEvent() ? text.unlisted : text.none);
   if (answer instanceof Refusal) return undefined;
   const { packets, more, chances } = answer;
+  if (answer.support_code) showCode(answer.support_code);
   // Its answer was lost on an earlier visit, or it was won on another device.
   if (!hadTicket && client.state.ticket) emit('ticket');
   // Another answer may have changed the list meanwhile.
@@ -98,6 +133,7 @@ export async function list(after) {
   // An open that has overtaken the list is missing from it, and no later list would follow.
   if (!after && lastOpened !== openedBefore) return list();
   if (!after) {
+    hasList = true;
     known.chances = chances;
     emit('chances');
   }
@@ -195,7 +231,7 @@ function purseOf(purse, minimumFen) {
   const waits = purse.status === 'below_minimum' ? text.belowMinimum(moneyText(minimumFen)) : text.waits[purse.status];
   if (waits) shown.append(make('p', waits));
   const hasTime = !['settled', 'deadline_passed'].includes(purse.status);
-  if (hasTime) shown.append(make('small', text.deadline(momentText(purse.deadline_at))));
+  if (hasTime) shown.append(make('small', text.deadline(momentText(purse.deadline_at, client.now()))));
   return shown;
 }
 
@@ -255,54 +291,27 @@ export async function watchMoney() {
 }
 
 /**
- * @param {string} name
- * @param {object} argument
- * @returns {Promise<BridgeResult>}
- */
-function callBridge(name, argument) {
-  const bridge = /** @type {Bridge} */ (webView.WeixinJSBridge);
-  return new Promise((resolve) => bridge.invoke(name, argument, (result) => resolve(result || {})));
-}
-
-/** Returns why the user could not confirm a WeChat bill here, or an empty text. */
-async function obstacleToConfirming() {
-  // WeChat adds its bridge some time after the page has loaded.
-  if (isWeChat && !webView.WeixinJSBridge) {
-    const ready = new Promise((wake) => document.addEventListener('WeixinJSBridgeReady', wake));
-    await Promise.race([ready, sleep(BRIDGE_WITHIN_MS)]);
-  }
-  if (webView.__wxjs_environment === 'miniprogram' || /miniProgram/i.test(navigator.userAgent)) return text.miniProgram;
-  if (!webView.WeixinJSBridge) return text.outside;
-  if (/WindowsWechat|MacWechat|wxwork/i.test(navigator.userAgent)) return text.oldWeChat;
-  // Only a clear yes counts, as in WeChat Pay's sample.
-  const check = callBridge('checkJsApi', { jsApiList: [TRANSFER] }).then(({ checkResult }) => checkResult);
-  const result = await Promise.race([check, sleep(BRIDGE_WITHIN_MS)]);
-  // Android answers with JSON text, and iOS with an object.
-  const answer = String(JSON.stringify(result));
-  if (/true/.test(answer)) return '';
-  return /false/.test(answer) ? text.oldWeChat : text.failed;
-}
-
-/**
  * @param {Confirmation} confirmation
  * @returns {Promise<Dialogue>}
  */
-async function confirmInWeChat(confirmation) {
+function confirmInWeChat(confirmation) {
   // The button does not wait for WeChat, whose old versions may never answer.
   element('withdraw').setAttribute('aria-busy', 'false');
   fill('withdrawal');
   refreshMoney();
-  const outcome = String((await callBridge(TRANSFER, confirmation)).err_msg).split(':')[1];
-  if (outcome === 'ok') return 'shown';
-  return outcome === 'cancel' ? 'cancelled' : 'failed';
+  confirmingCount += 1;
+  return requestTransfer(confirmation).finally(() => (confirmingCount -= 1));
 }
+
+export const isWithdrawing = () => isBusy('withdraw') || confirmingCount > 0;
 
 export async function withdraw() {
   if (isBusy('withdraw')) return;
   const notes = { shown: '', requested: '', cannot_confirm: '', slow: text.slow, cancelled: text.cancelled, failed: text.failed };
   const canConfirm = async () => {
-    notes.cannot_confirm = await obstacleToConfirming();
-    return !notes.cannot_confirm;
+    const obstacle = await obstacleToConfirming();
+    notes.cannot_confirm = obstacle && text[obstacle];
+    return !obstacle;
   };
   fill('withdrawal', text.preparing);
   const withdrawing = client.withdraw({ canConfirm, confirm: confirmInWeChat }, (ms) => fill('withdrawal', retryText(ms)));
