@@ -1,111 +1,11 @@
 // Tests the page's ways to the login and back (session.js, renewal.js) on simulated time: `node --test logins.mjs`.
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { createContext, runInContext } from 'node:vm';
 
-const SECOND = 1000;
-const MINUTE = 60 * SECOND;
-const LIFETIME = 30 * MINUTE;
-const ROUND = { start: Date.parse('2027-02-05T12:00:00Z'), end: Date.parse('2027-02-05T12:10:00Z') };
-const PAGE = 'https://packets.example/';
-const LOGIN = 'https://login.example/login';
-const IN_WECHAT = { wx_config_url: 'https://login.example/wx-config' };
+import { IN_WECHAT, LIFETIME, MINUTE, PAGE, Phone, ROUND, SECOND, before, tokenFrom } from './phone.mjs';
 
-const MODULES = ['js/hongbao', ...['dom', 'session', 'wechat', 'renewal'].map((name) => `src/edge/page/${name}`)];
-/** The modules as one script, much as the edge serves them. */
-const SCRIPT = MODULES.map((name) => readFileSync(new URL(`../../access/${name}.js`, import.meta.url), 'utf8'))
-  .join('')
-  .replace(/^import .*|^export /gm, '');
-
-const before = (minutes) => ROUND.start - minutes * MINUTE;
 const lasting = (start, length = LIFETIME) => ({ start, end: start + length });
-
-function tokenFrom(issuedAt) {
-  const claims = { sub: 'ada', iat: issuedAt / SECOND, exp: (issuedAt + LIFETIME) / SECOND };
-  return `e30.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.signature`;
-}
-
-/** A browser with one tab. Its storage and its clock outlast each page. */
-class Phone {
-  now = before(25);
-  stored = {};
-  event = { state: 'open', login_url: LOGIN, slots: [{ start_at: new Date(ROUND.start).toISOString(), end_at: new Date(ROUND.end).toISOString() }] };
-  userAgent = 'MicroMessenger';
-  isIdle = true;
-  isHidden = false;
-  isLoginUp = true;
-  hasStorage = true;
-  /** The departures for the login service. */
-  logins = [];
-
-  constructor(changes = {}) {
-    Object.assign(this, changes, { event: { ...this.event, ...changes.event } });
-  }
-
-  /** Loads the page, and follows it if it loads itself again. */
-  open(address, form = '') {
-    this.address = new URL(address);
-    this.timers = [];
-    this.next = undefined;
-    this.page = createContext(this.globals(form));
-    this.run(SCRIPT);
-    this.run('takeToken()');
-    if (this.next) return this.open(this.next);
-    this.run(`known.event = ${JSON.stringify(this.event)}; keepLoginFresh(isIdle)`);
-    return this;
-  }
-
-  globals(form) {
-    const phone = this;
-    const go = (way) => (address) => {
-      if (address.startsWith(LOGIN)) this.logins.push({ at: this.now, way, parameters: new URL(address).searchParams });
-      else this.next = address;
-    };
-    const setItem = (_, text) => {
-      if (!this.hasStorage) throw new Error('storage is off');
-      this.stored = JSON.parse(text);
-    };
-    return {
-      URL,
-      URLSearchParams,
-      AbortController,
-      self: {},
-      Date: { now: () => this.now, parse: Date.parse },
-      Math: Object.create(Math, { random: { value: () => 0.5 } }),
-      location: Object.assign(this.address, { replace: go('replace'), assign: go('assign') }),
-      history: { replaceState: (_state, _title, address) => (this.address.href = address) },
-      localStorage: { getItem: () => JSON.stringify(this.stored), setItem },
-      navigator: { userAgent: this.userAgent, onLine: true },
-      document: {
-        getElementById: () => ({ textContent: form }),
-        get hidden() {
-          return phone.isHidden;
-        },
-      },
-      fetch: async () => (this.isLoginUp ? new Response('{}') : Promise.reject(new Error('no answer'))),
-      setTimeout: (callback, ms) => this.timers.push({ callback, at: this.now + ms }),
-      clearTimeout() {},
-      addEventListener() {},
-      isIdle: () => this.isIdle,
-    };
-  }
-
-  run(code) {
-    return runInContext(code, this.page);
-  }
-
-  async waitUntil(moment) {
-    while (this.now < moment) {
-      this.now += SECOND;
-      const due = this.timers.filter(({ at }) => at <= this.now);
-      this.timers = this.timers.filter((timer) => !due.includes(timer));
-      for (const { callback } of due) callback();
-      await new Promise(setImmediate);
-    }
-  }
-}
 
 /** Returns a phone on the page whose token ends as the round starts. Its moment to renew is 11 minutes before. */
 const waiting = (changes) => new Phone({ stored: { token: tokenFrom(before(30)) }, ...changes }).open(PAGE);

@@ -1,8 +1,8 @@
 """A stand-in for WeChat's servers, with one app and one user.
 
-It follows WeChat's descriptions of web authorization (网页授权), auth.code2Session, getStableAccessToken and the JS-SDK's
-ticket: the authorization link has its parameters in a fixed order, a code works once and for one interface, only the
-current access token gets a ticket, and errors come with status 200.
+It follows WeChat's descriptions of web authorization (网页授权), auth.code2Session, getStableAccessToken and the
+JS-SDK's ticket: the authorization link has its parameters in a fixed order, a code works once and for one interface,
+only the current access token gets a ticket, and errors come with status 200.
 
 `POST /switches` with a JSON object changes the fields of `Switches` while it runs.
 """

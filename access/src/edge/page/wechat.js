@@ -27,10 +27,11 @@ const loadedAddress = currentAddress();
 
 /** @type {Promise<Sdk | undefined> | undefined} The attempt to configure the SDK that is running or has succeeded. */
 let sdkAttempt;
-/** The share card that WeChat has accepted, as JSON. */
-let acceptedCard = '';
+/** @type {{ json?: string, setting?: Promise<void> }} The share card that is set or being set. */
+let sentCard = {};
+let hasShareCards = false;
 
-export const canShare = () => Boolean(acceptedCard);
+export const canShare = () => hasShareCards;
 
 /**
  * Awaits an answer that may never come. Returns undefined after the time limit.
@@ -133,15 +134,25 @@ function shareCardOf({ name, brand }) {
   return { title: brand.title || name || document.title, desc: brand.description || '', link: pageAddress(), imgUrl };
 }
 
+/**
+ * @param {Sdk} sdk
+ * @param {object} card
+ */
+async function setShareCards(sdk, card) {
+  const answers = await Promise.all(SHARE_CALLS.map((name) => callSdk(sdk, name, card)));
+  if (answers.every(Boolean)) hasShareCards = true;
+  else sentCard = {};
+}
+
 /** Configures the SDK and sets the share cards, if the cluster uses it. Afterwards, `canShare` has its answer. */
 export async function startWeChat() {
   if (!isWeChat || !wxConfigUrl() || session.isLeaving) return;
   const sdk = await configuredSdk();
   if (!sdk || !known.event) return;
   const card = shareCardOf(known.event);
-  if (JSON.stringify(card) === acceptedCard) return;
-  const answers = await Promise.all(SHARE_CALLS.map((name) => callSdk(sdk, name, card)));
-  if (answers.every(Boolean)) acceptedCard = JSON.stringify(card);
+  const json = JSON.stringify(card);
+  if (json !== sentCard.json) sentCard = { json, setting: setShareCards(sdk, card) };
+  await sentCard.setting;
 }
 
 /**
