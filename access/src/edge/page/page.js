@@ -260,7 +260,8 @@ function notePress({ clientX: x, clientY: y, target }) {
   const isDouble = isQuick && Math.hypot(x - press.x, y - press.y) < DOUBLE_TAP_PX;
   const isChasing = element('rain').contains(/** @type {Node} */ (target)) || (isQuick && press.isChasing);
   press = { at, x, y, isDouble, isChasing };
-  if (target !== element('toast')) fill('toast');
+  // A link that is shown for copying has to survive the long press on it.
+  if (target !== element('toast') || !element('toast').matches('.lasting')) fill('toast');
 }
 
 /**
@@ -282,8 +283,8 @@ function swallow(event) {
 function onAdvertTap(click) {
   if (performance.now() <= tappedAt + TAPPING_MS) {
     swallow(click);
-    onTap();
-  } else if (isRaining() ? isStray(click) : click.detail > 0 && press.isChasing) {
+    if (hasSession()) onTap();
+  } else if (isRainEvent() && isStray(click)) {
     swallow(click);
   }
 }

@@ -13,8 +13,9 @@ import { packetsSince } from './winnings.js';
 
 /** @typedef {{ id?: string, start: number, end: number }} Round */
 
-const DROP_COUNT = 14;
-const FALL_MS = { low: 3000, high: 4400 };
+const DROP_COUNT = 10;
+/** Packets take turns at these two speeds. Random ones would bunch them, and leave gaps. */
+const FALLS_MS = [2800, 3700];
 const DROP_SCALE = { low: 0.8, high: 1.15 };
 const DROP_TILT_DEG = 24;
 const DROP_DRIFT_PX = 16;
@@ -60,8 +61,10 @@ function aimDrop(drop) {
 /** @param {number} index */
 function makeDrop(index) {
   const drop = make('div', make('i'));
-  drop.style.animationDuration = `${randomBetween(FALL_MS.low, FALL_MS.high)}ms`;
-  drop.style.animationDelay = `${(index / DROP_COUNT) * FALL_MS.high}ms`;
+  const fallMs = FALLS_MS[index % FALLS_MS.length];
+  drop.style.animationDuration = `${fallMs}ms`;
+  // Each begins part of the way down, so that the sky is full from the first moment.
+  drop.style.animationDelay = `${(-index / DROP_COUNT) * fallMs}ms`;
   drop.addEventListener('animationiteration', () => aimDrop(drop));
   aimDrop(drop);
   return drop;
