@@ -7,6 +7,8 @@ mod campaign;
 mod links;
 mod login;
 mod phones;
+mod rain;
+mod speed;
 mod withdrawal;
 
 use std::path::Path;
@@ -21,6 +23,8 @@ use world::UnixMs;
 
 /// True once the packet on the screen is credited, however far its payment has come.
 const IS_CREDITED: &str = "['Credited, not paid yet', 'Being paid', 'Paid'].includes(credit.textContent)";
+/// Imports the page's running script. Any other address would start a second page.
+const IMPORT_PAGE: &str = "import(document.querySelector('script[type=module]').src)";
 
 fn photograph(browser: &mut Browser, name: &str) {
     let Some(folder) = std::env::var_os("HONGBAO_SCREENSHOTS") else { return };
@@ -99,14 +103,14 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     browser.tap("open");
     browser.until(&format!("packets.children.length === 2 && {IS_CREDITED}"));
     browser.tap("done");
-    let numbers = browser.run("[...packets.children].map((line) => line.lastChild.textContent.slice(4))");
+    let code = browser.until("code.textContent");
     let listed = "[...packets.children].map((line) => line.children[1].textContent)";
     let shown = browser.run(listed);
-    let user = cluster.json("user show 1");
+    let user = cluster.json(&format!("user show {}", code.as_str().expect("a support code")));
     let yuan =
         |at: usize| format!("¥{:.2}", user["packets"][at]["amount_fen"].as_f64().expect("fen") / 100.0);
     assert_eq!((&shown, &amount), (&json!([yuan(0), yuan(1)]), &json!(yuan(1))));
-    assert_eq!(numbers, json!([user["packets"][0]["packet"], user["packets"][1]["packet"]]));
+    assert_eq!(user["user_id"], "1");
 
     cluster.run("slot skip first --yes").expect(0);
     // One more may be won before every node knows.
@@ -142,7 +146,7 @@ fn publish(cluster: &DevCluster, version: u32, names: &[&str]) {
 
 /// Checks that the page knows its user's priority, and sends no shake that a node has said it would refuse.
 fn obeys_the_level(browser: &mut Browser) {
-    browser.run("import('/page.js').then((page) => (probe.priority = page.priority)), 0");
+    browser.run(&format!("{IMPORT_PAGE}.then((page) => (probe.priority = page.priority)), 0"));
     browser.until("!!probe.priority");
     for (path, class) in [("packets", Class::Other), ("shake", Class::Shake), ("open", Class::Open)] {
         let now = 1_454_850_000_000 + 3_600_000 * class as u64;
@@ -202,12 +206,10 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
 
     visit(&mut browser);
     browser.until("probe.manifests > 1 && probe.claimed() === 1 && advert.firstChild?.naturalWidth > 0");
-    browser.until("document.getElementById('status').textContent === 'Cedar Bank 祝你好运，再摇一次！'");
-    assert_eq!(
-        browser
-            .run("document.body.innerText.replace(/Cedar Bank|Lantern Night/g, '').match(/[a-z]+/gi) ?? []"),
-        json!([])
-    );
+    browser.until("document.getElementById('status').textContent === 'Cedar Bank 祝你好运，再抢一个！'");
+    let own_words = "[description, footer, code].reduce((all, { innerText }) => all.replace(innerText, ''), \
+                     document.body.innerText).replace(/Cedar Bank|Lantern Night/g, '')";
+    assert_eq!(browser.run(&format!("{own_words}.match(/[a-z]+/gi) ?? []")), json!([]));
     assert_eq!(browser.run("probe.inaccessible()"), json!([]));
     browser.until("probe.claimed(), probe.rested().length > 0");
     assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "throttling is obeyed");

@@ -159,7 +159,7 @@ export interface PacketList {
   packets: ListedPacket[];
   more: boolean;
   chances?: Chances;
-  /** On the first page: the code by which support finds the user, like `7K3M9-QXD2T-04HBA`. */
+  /** On the first page: the code by which support finds the user, like `7GNFD-88X6T-895M6`. */
   support_code?: string;
 }
 
@@ -241,6 +241,8 @@ export class Client {
   event(): Promise<PublicEvent>;
   /** Shakes as soon as the node allows it. While a packet is unopened, it returns that packet. */
   shake(onRetry?: OnRetry): Promise<Shaken>;
+  /** Returns the time for which a shake would now wait before it is sent. */
+  restMs(): number;
   /** Opens the packet that was won. */
   open(onRetry?: OnRetry, attribution?: Attribution): Promise<OpenedPacket>;
   /** Lists opened packets, newest first. If the node holds an unopened one, it sets `state.ticket`. */

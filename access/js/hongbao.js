@@ -142,6 +142,10 @@ export class Client {
     }
   }
 
+  restMs() {
+    return Math.max(0, this.intervalMs - this.since(this.shakenAt));
+  }
+
   /** @type {Api.Client['open']} */
   async open(onRetry, { channel, first } = {}) {
     const { ticket } = this.state;
@@ -252,7 +256,7 @@ export class Client {
 
   /** @type {Api.Client['shake']} */
   async shakeUntilAnswered(onRetry) {
-    const restMs = this.intervalMs - this.since(this.shakenAt);
+    const restMs = this.restMs();
     if (restMs > 0) await this.clock.sleep(restMs);
     for (let edgesLeft = this.edges.length - 1; ; ) {
       const { json } = served(await this.retry(() => this.sendShake(), onRetry));

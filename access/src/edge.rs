@@ -8,9 +8,11 @@
 //! that only read have limits of their own (`reads`).
 
 mod admission;
+mod assets;
 mod event;
 mod fast_path;
 mod grpc;
+mod opens;
 mod packets;
 mod page;
 mod payout;
@@ -18,15 +20,14 @@ mod reads;
 mod resources;
 mod routes;
 mod sessions;
+mod visits;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use access_client::wire::{
-    self, ErrorBody, ErrorDetail, OpenRequest, SESSION_TOKEN, ShakeRequest, UNKNOWN, ticket_of,
-};
+use access_client::wire::{self, ErrorBody, ErrorDetail, SESSION_TOKEN, ShakeRequest, UNKNOWN};
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
@@ -58,7 +59,7 @@ pub use self::routes::router;
 use crate::deployed::SharedKey;
 use crate::key_sets::SharedKeySets;
 use crate::node::AccessNode;
-use crate::opener::{OpenRefusal as Refusal, OpenedPacket, Opener, PacketList};
+use crate::opener::{OpenRefusal as Refusal, Opener, PacketList};
 use crate::status::StatusSnapshot;
 
 use admission::{Admission, keep_level};
@@ -73,6 +74,8 @@ const BODY_LEN_MAX: usize = 4_096;
 const BAD_TOKENS_MAX: u32 = 1_000;
 /// Time after which the address may send one more. Rejecting a token takes about 0.1 ms.
 const BAD_TOKEN_EVERY: Duration = Duration::from_millis(10);
+/// Caching of an address that names its content by a digest.
+const CACHE_FOR_GOOD: &str = "public, max-age=31536000, immutable";
 pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
 
 pub(crate) const UNAUTHORIZED: Refusal = never("unauthorized", "A valid session token is needed.");
@@ -234,6 +237,8 @@ pub struct Edge {
     admission: Admission,
     reads: Reads,
     downloads: Mutex<resources::Places>,
+    /// Limits the visits and clicks that are counted of one address.
+    reports: Mutex<AuthThrottle>,
     /// Uptime at which the download pieces scheduled so far will have been sent.
     sent_at: Mutex<Duration>,
 }
@@ -252,8 +257,20 @@ impl Edge {
         let reads = Reads::new();
         let downloads = Mutex::default();
         let sent_at = Mutex::default();
-        let edge =
-            Edge { config, sessions, node, opener, clock, opens, admission, reads, downloads, sent_at };
+        let reports = Mutex::new(visits::throttle());
+        let edge = Edge {
+            config,
+            sessions,
+            node,
+            opener,
+            clock,
+            opens,
+            admission,
+            reads,
+            downloads,
+            reports,
+            sent_at,
+        };
         let edge = Arc::new(edge);
         world::background::spawn(Box::pin(keep_level(Arc::downgrade(&edge), Arc::clone(&edge.clock))));
         edge
@@ -333,43 +350,6 @@ impl Edge {
         }
         reply
     }
-
-    /// Serves an open, for the router and the fast path.
-    async fn answer_open(&self, caller: Caller, ticket: Result<Sealed, Refusal>) -> Reply {
-        let opened = self.open(caller.participant(), ticket).await;
-        answer(caller.renewed, opened)
-    }
-
-    /// Opens a ticket, and counts how that went.
-    pub(crate) async fn open(
-        &self,
-        participant: Participant,
-        ticket: Result<Sealed, Refusal>,
-    ) -> Result<OpenedPacket, Refusal> {
-        let opened = match ticket {
-            Ok(ticket) => self.open_ticket(participant, &ticket).await,
-            Err(refusal) => Err(refusal),
-        };
-        self.node.issuer.counters.opened(opened.as_ref().map_or_else(|refusal| refusal.code, |_| "opened"));
-        opened
-    }
-
-    async fn open_ticket(&self, participant: Participant, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
-        let _permit = self.opens.try_acquire().map_err(|_| OVERLOADED)?;
-        let began = self.clock.uptime();
-        let opening = self.opener.open(&participant, ticket);
-        let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
-        self.reads.note_open(began, self.clock.uptime());
-        let opened = opened.map_err(|_| OPEN_UNKNOWN)?;
-        if !opened.as_ref().is_err_and(|refusal| refusal.retryable) {
-            // The user has the ticket, and the answer will not change: the next shake may win another one.
-            self.node.issuer.received(participant.user.id, ticket);
-        }
-        if let Err(Refusal { limit: Some(reached), .. }) = opened {
-            self.node.issuer.note_limit(participant.user.id, reached, self.clock.now());
-        }
-        opened
-    }
 }
 
 type Body = Result<Bytes, BytesRejection>;
@@ -422,10 +402,6 @@ async fn shake(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Rep
     read_body(body).map_or_else(Reply::from, |body| edge.answer_shake(caller, &body, edge.clock.read()))
 }
 
-async fn open(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Reply {
-    edge.answer_open(caller, read_body(body).and_then(|body| read_ticket(&body))).await
-}
-
 fn read_body(body: Body) -> Result<Bytes, Refusal> {
     body.map_err(|rejection| match rejection.status() {
         StatusCode::PAYLOAD_TOO_LARGE => TOO_LARGE,
@@ -439,11 +415,6 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
         return Err(bad_request("The body is not a JSON object.".to_owned()));
     }
     serde_json::from_slice(body).map_err(|error| bad_request(format!("The body is not valid: {error}.")))
-}
-
-fn read_ticket(body: &[u8]) -> Result<Sealed, Refusal> {
-    let request: OpenRequest = parse(body)?;
-    ticket_of(&request.ticket).ok_or(BAD_TICKET)
 }
 
 fn answer(renewed: Option<String>, served: Result<impl Serialize, Refusal>) -> Reply {

@@ -43,6 +43,7 @@ mod shake;
 mod shelf;
 pub mod status;
 pub mod ticket_history;
+pub mod traffic;
 mod user_state;
 
 pub use access_client::link::FORMAT as LINK_FORMAT;

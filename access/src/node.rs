@@ -30,6 +30,7 @@ use crate::mirror::Mirror;
 use crate::pacing::Share;
 use crate::shake::phase;
 use crate::status::{NodeStatus, Obstacle, StatusSnapshot};
+use crate::traffic::UnsavedTraffic;
 
 /// A running access node. Dropping it without [`AccessNode::stop`] is a crash: nothing is written.
 pub struct AccessNode {
@@ -40,6 +41,7 @@ pub struct AccessNode {
     clock: Arc<dyn Clock>,
     pub(crate) status: Arc<ArcSwap<StatusSnapshot>>,
     key_sets: Arc<SharedKeySets>,
+    pub traffic: UnsavedTraffic,
     stopping: AtomicBool,
     is_revoked: AtomicBool,
     stop: watch::Sender<bool>,
@@ -79,6 +81,7 @@ impl AccessNode {
             clock,
             status,
             key_sets,
+            traffic: UnsavedTraffic::default(),
             stopping,
             is_revoked: AtomicBool::new(false),
             stop,

@@ -25,6 +25,13 @@ pub struct OpenRefusal {
     pub limit: Option<ReachedLimit>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Opened {
+    pub packet: OpenedPacket,
+    /// True if the user had opened it before.
+    pub is_repeat: bool,
+}
+
 /// Reason why a user's money cannot be shown or withdrawn just now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PayoutFailure {
@@ -49,7 +56,7 @@ pub trait Opener: Send + Sync + 'static {
     /// Opens `ticket` for a user, within the allowance. `Ok` means durable on two zones.
     ///
     /// It runs on a users' thread, so it must leave calls to other nodes to the home runtime.
-    async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal>;
+    async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<Opened, OpenRefusal>;
 
     /// Lists one page of what a user opened in these events, starting after the packet `after`. Returns
     /// `None` if the list is unavailable right now.

@@ -8,7 +8,7 @@ use tests::{Answer, DevCluster, Nginx, bearer, free_base_port};
 use world::rights::{PortKind, Right};
 
 /// The answers that are the same for everybody, and that a cache may keep if they are no error.
-const PUBLIC: [&str; 11] = [
+const PUBLIC: [&str; 14] = [
     "GET /",
     "GET /frame.html",
     "GET /hongbao.js",
@@ -16,8 +16,11 @@ const PUBLIC: [&str; 11] = [
     "GET /page.css",
     "GET /page.js",
     "GET /v1/event",
+    "GET /v1/event/background",
     "GET /v1/event/banner",
     "GET /v1/event/logo",
+    "GET /v1/event/packet",
+    "GET /v1/event/share",
     "GET /v1/resources/x",
     "GET /worker.js",
 ];

@@ -143,6 +143,14 @@ fn sizing_warns_if_the_users_cannot_win_all_packets() {
 }
 
 #[test]
+fn sizing_warns_if_the_crowd_exceeds_wechats_quota_of_logins() {
+    let too_many = size_sample(3, 1_300_000);
+    assert!(too_many.contains("warning: the crowd needs 100,000 logins a minute"), "{too_many}");
+    let fitting = size_sample(3, 650_000);
+    assert!(!fitting.contains("WeChat"), "{fitting}");
+}
+
+#[test]
 fn sizing_warns_if_a_slot_releases_packets_faster_than_the_users_shake() {
     // The sample's main rain releases 420 packets a second.
     let too_few = size_sample(3, 419);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tests::browser::Browser;
 use tests::{DevCluster, eventually, free_base_port, here, hongbao, path, run};
 
-use super::{act_until_won, photograph};
+use super::{IMPORT_PAGE, act_until_won, photograph};
 
 const STATUS: &str = "document.getElementById('status')?.textContent";
 const HAS_PICTURES: &str = "logo.firstChild?.naturalWidth > 0 && banner.firstChild?.naturalWidth > 0";
@@ -105,10 +105,11 @@ fn counts_down_and_connects(party: &mut Party) {
         party.steer(&format!("slot skip {slot}"));
     }
     let browser = party.arrive("zh-CN");
-    assert_eq!(browser.until("timer.textContent"), "距下一轮 35 天 3 小时");
+    // The page's clock lags by up to a second, in which a slot that was just cut short still runs.
+    browser.until("timer.textContent === '距下一轮 35 天 3 小时'");
     check_fit(browser);
     browser.until("packets.children.length === 1");
-    browser.run("import('/page.js').then((module) => (self.page = module)), 0");
+    browser.run(&format!("{IMPORT_PAGE}.then((module) => (self.page = module)), 0"));
     browser.until("!!self.page");
     browser.run("performance.clearResourceTimings(), page.client.now = () => page.phase.until - 4000, 0");
     browser.until("performance.getEntriesByType('resource').some(({ name }) => name.endsWith('/v1/event'))");
@@ -158,4 +159,10 @@ fn the_javascript_client_and_its_mini_program_follow_the_protocol() {
     let mut node = Command::new("node");
     node.arg("--test").current_dir(here().join("../access/js"));
     run(node.args(["tests/client.js", "tests/miniprogram.js"])).expect(0);
+}
+
+#[test]
+fn the_javascript_client_works_as_an_installed_package() {
+    let mut node = Command::new("node");
+    run(node.args(["--test", "tests/package.js"]).current_dir(here().join("../access/js"))).expect(0);
 }

@@ -26,14 +26,25 @@ fn python(program: &str) -> Command {
 }
 
 /// The sample and its WeChat, whose only user is `OPENID`.
-struct SampleLogin {
+pub(super) struct SampleLogin {
     dir: PathBuf,
     _processes: [Background; 2],
 }
 
 impl SampleLogin {
-    /// Starts both, and has the cluster send its users there.
     fn start(cluster: &DevCluster, page: &str) -> SampleLogin {
+        SampleLogin::start_with(cluster, page, "", |_| String::new())
+    }
+
+    /// Starts one that signs `wx.config`. Its WeChat repeats every callback, and refuses both of the first login
+    /// for its quota.
+    pub fn start_inside_wechat(cluster: &DevCluster, page: &str) -> SampleLogin {
+        let signer = |url: &str| format!(" --wx-config-url {url}/wx-config");
+        SampleLogin::start_with(cluster, page, "--over-quota 2 --repeat-callbacks", signer)
+    }
+
+    /// Starts both, and has the cluster send its users there.
+    fn start_with(cluster: &DevCluster, page: &str, quirks: &str, signer: fn(&str) -> String) -> SampleLogin {
         let dir = PathBuf::from(cluster.dir());
         let port = free_base_port();
         let wechat_port = port + 1;
@@ -41,20 +52,21 @@ impl SampleLogin {
         fs::write(dir.join("app.secret"), APP_SECRET).expect("written");
         let generate = "genpkey -algorithm ed25519 -out login.pem";
         run(Command::new("openssl").args(generate.split(' ')).current_dir(&dir)).expect(0);
-        let wechat = format!("--port {wechat_port} --app-id {APP} --secret {APP_SECRET} --openid {OPENID}");
+        let wechat =
+            format!("--port {wechat_port} --app-id {APP} --secret {APP_SECRET} --openid {OPENID} {quirks}");
         let serve = format!(
             "serve --port {port} --url {url} --page-url {page} --app-id {APP} --secret-file app.secret \
              --key-file login.pem --audience packets --wechat-url http://127.0.0.1:{wechat_port}"
         );
         let _processes = [
-            Background::start(python("page/login/local_wechat.py").args(wechat.split(' '))),
+            Background::start(python("page/login/local_wechat.py").args(wechat.split_whitespace())),
             Background::start(python(SAMPLE).args(serve.split(' ')).current_dir(&dir)),
         ];
         for port in [port, wechat_port] {
             eventually("the server listens", || TcpStream::connect(("127.0.0.1", port)).ok());
         }
         let issuer = format!("--issuer {url} --audience packets --allowance-claim allowance");
-        cluster.run(&format!("session login-url {url}/login --yes")).expect(0);
+        cluster.run(&format!("session login-url {url}/login --yes{}", signer(&url))).expect(0);
         // This waits until every node has the record, and so the login address too.
         cluster.run(&format!("session keys add wechat {url}/jwks {issuer} --yes")).expect(0);
         SampleLogin { dir, _processes }
@@ -71,6 +83,12 @@ fn the_sample_login_follows_the_protocols_of_wechat() {
 }
 
 #[test]
+fn the_page_renews_logins_early_and_follows_the_steps_of_wechats_sdk() {
+    let mut node = Command::new("node");
+    run(node.args(["--test", "logins.mjs", "sdk.mjs"]).current_dir(here().join("page"))).expect(0);
+}
+
+#[test]
 fn a_link_without_a_token_leads_through_the_sample_login_to_a_paid_packet() {
     let wechat_pay = WechatServer::start();
     let cluster = cluster_paying_through(&wechat_pay);
@@ -82,6 +100,8 @@ fn a_link_without_a_token_leads_through_the_sample_login_to_a_paid_packet() {
     let mut browser = Browser::start();
     browser.prepare(include_str!("wechat.js"));
     browser.call("Page.navigate", json!({ "url": page }));
+    browser.until("login.offsetHeight > 0 && !main.matches('.loading')");
+    browser.tap("login");
     let kept_token =
         format!("location.href === '{page}' && JSON.parse(localStorage.hongbao ?? '{{}}').token");
     let token = browser.until(&kept_token);

@@ -90,7 +90,7 @@ fn a_page_that_cannot_work_names_the_true_cause() {
     }
 
     browser.call("Network.enable", json!({}));
-    browser.call("Network.setBlockedURLs", json!({ "urls": ["*/page.js"] }));
+    browser.call("Network.setBlockedURLs", json!({ "urls": ["*/page.js?*"] }));
     load(&mut browser, &page);
     assert_eq!(browser.until(SHOWN_NOTICES), "not-loaded");
 

@@ -35,7 +35,7 @@ fn a_user_withdraws_inside_wechat_and_sees_the_money_arrive() {
     close_and_release(&cluster, &build);
     browser.run("document.dispatchEvent(new Event('visibilitychange'))");
     browser.until(&format!("{SUMS} === '{yuan} ¥0.00 ¥0.00' && unreleased.hidden"));
-    assert_eq!(browser.run(STATES), "已记账，待发放|已记账，待发放");
+    assert_eq!(browser.run(STATES), "已领取，待到账|已领取，待到账");
     browser.tap("withdraw");
     browser.until("withdrawal.textContent.startsWith('只能在微信中')");
     assert_eq!(cluster.json(&format!("user show {OPENID}"))["payout"]["status"], "needs_withdrawal");

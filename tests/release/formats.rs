@@ -56,6 +56,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("ticket", ":SEAL_VERSION"),
     ("ticket file", "ticket/src/file.rs"),
     ("token", "ticket/src/token.rs"),
+    ("traffic", "access/src/traffic.rs"),
 ];
 
 struct Constant {

@@ -145,6 +145,7 @@ const PURE: &[&str] = &[
     "queue/src/lease",
     "access/src/shake.rs",
     "access/src/pacing.rs",
+    "access/src/traffic.rs",
     "access/src/claim.rs",
     "access/src/claim/closing.rs",
     "payment/src/reconcile/follow/share.rs",

@@ -28,7 +28,7 @@ const TRANSPARENT: &[&str] = &[".to_lowercase()", ".trim()", ".as_str()", ".as_d
 const READERS: &[(&str, &str)] = &[
     ("deploy/admin/src/older", "older nodes have no fields"),
     ("base/ticket/src/term.rs", "a stored format: signed manifests hold these words"),
-    ("access/src/edge/page.rs", "it reads JavaScript"),
+    ("access/src/edge/assets.rs", "it reads JavaScript"),
     ("deploy/hongbao/src/cli/status.rs", "it reads a command line"),
     // Others write these texts, and offer no field.
     ("base/world/src/net/oversized.rs", "tonic"),

@@ -16,7 +16,7 @@ use ticket::seal::{SEALED_LEN, Sealed};
 use world::UnixMs;
 
 pub use self::event::{
-    PublicBrand, PublicEvent, PublicLimits, PublicSlot, PublicState, SponsorLink, TermsSection,
+    PublicBrand, PublicEvent, PublicLimits, PublicPrizes, PublicSlot, PublicState, SponsorLink, TermsSection,
 };
 pub use self::payout::{Confirmation, Payout, UserPurse};
 

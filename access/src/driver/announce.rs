@@ -31,9 +31,11 @@ impl Driver {
     }
 
     fn public_facts(&self, roster: Option<&Roster>) -> PublicFacts {
-        let login_url = self.state.sessions.as_ref().and_then(|sessions| sessions.login_url.clone());
+        let sessions = self.state.sessions.as_ref();
+        let login_url = sessions.and_then(|sessions| sessions.login_url.clone());
+        let wx_config_url = sessions.and_then(|sessions| sessions.wx_config_url.clone());
         let Some(event) = &self.state.record else {
-            return PublicFacts { login_url, ..PublicFacts::default() };
+            return PublicFacts { login_url, wx_config_url, ..PublicFacts::default() };
         };
         let state = match phase(event, self.clock.now()) {
             Err((ClosedReason::Over, _)) => PublicState::Over,
@@ -47,6 +49,7 @@ impl Driver {
             name: Some(event.title().to_owned()),
             timezone: Some(timezone.to_owned()),
             login_url,
+            wx_config_url,
             edition: roster.map(Roster::edition),
             slots: event.slots.clone(),
             rules: self.state.rules.clone(),

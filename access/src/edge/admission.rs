@@ -174,14 +174,14 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
 
 /// Admits or refuses a request before anything else looks at it. Health probes, preflights, the web page and
 /// the event's description always pass: users need them to log in and to open what they won, and refusing them
-/// costs as much as sending them.
+/// costs as much as sending them. Counting a visit or a click costs no more than that either.
 pub(super) async fn admitted(State(edge): State<Arc<Edge>>, request: Request, next: Next) -> Response {
     let method = request.uri().path().strip_prefix(grpc::SERVICE);
     let is_grpc = method.is_some();
     let class = match request.uri().path() {
         _ if request.method() == Method::OPTIONS => None,
-        "/healthz" | EVENT_PATH | page::ENTRANCE => None,
-        path if page::FILES.iter().any(|file| file.path == path) => None,
+        "/healthz" | EVENT_PATH | page::HOME | page::ENTRANCE | visits::VISIT | visits::CLICK => None,
+        path if assets::ASSETS.iter().any(|asset| asset.path == path) => None,
         "/v1/open" => Some(Class::Open),
         "/v1/shake" => Some(Class::Shake),
         _ if method == Some("Open") => Some(Class::Open),

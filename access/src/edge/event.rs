@@ -1,8 +1,9 @@
-//! Serves `GET /v1/event` and the event's logo and banner, to anybody.
+//! Serves `GET /v1/event` and the pictures of the event's brand, to anybody.
 //!
 //! Invariant: an answer shares bytes that the driver has prepared. It reads neither the store nor the disk.
 
 use axum::extract::RawQuery;
+use ticket::campaign::PictureKind;
 
 use super::*;
 use crate::announcement::{Announcement, Document, version_query};
@@ -12,12 +13,11 @@ const NO_PICTURE: Refusal = never("not_found", "The event has no such picture.")
 
 /// Short, because operators move slots and pause the event.
 const CACHE_BRIEFLY: &str = "public, max-age=5";
-const CACHE_FOR_GOOD: &str = "public, max-age=31536000, immutable";
 /// An SVG file that a user opens by its address must not run scripts where the session is.
 const POLICY: &str = "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:";
 
 impl Edge {
-    fn announcement(&self) -> Result<Arc<Announcement>, Refusal> {
+    pub(super) fn announcement(&self) -> Result<Arc<Announcement>, Refusal> {
         self.node.status.load().announcement.clone().ok_or(NO_PLAN)
     }
 }
@@ -26,32 +26,18 @@ pub(super) async fn show(State(edge): State<Arc<Edge>>, asked: HeaderMap) -> Res
     Ok(serve(&edge.announcement()?.description, CACHE_BRIEFLY, &asked))
 }
 
-pub(super) async fn logo(
+pub(super) async fn picture(
+    kind: PictureKind,
     State(edge): State<Arc<Edge>>,
-    query: RawQuery,
-    asked: HeaderMap,
-) -> Result<Response, Refusal> {
-    serve_picture(edge.announcement()?.logo.as_ref(), query, &asked)
-}
-
-pub(super) async fn banner(
-    State(edge): State<Arc<Edge>>,
-    query: RawQuery,
-    asked: HeaderMap,
-) -> Result<Response, Refusal> {
-    serve_picture(edge.announcement()?.banner.as_ref(), query, &asked)
-}
-
-fn serve_picture(
-    picture: Option<&Document>,
     RawQuery(query): RawQuery,
-    asked: &HeaderMap,
+    asked: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let picture = picture.ok_or(NO_PICTURE)?;
+    let announcement = edge.announcement()?;
+    let picture = announcement.pictures.get(&kind).ok_or(NO_PICTURE)?;
     // Around an amendment, the address may come from a node that has another picture.
     let is_this_version = query == Some(version_query(&picture.digest));
     let caching = if is_this_version { CACHE_FOR_GOOD } else { CACHE_BRIEFLY };
-    Ok(serve(picture, caching, asked))
+    Ok(serve(picture, caching, &asked))
 }
 
 fn serve(document: &Document, caching: &str, asked: &HeaderMap) -> Response {

@@ -17,7 +17,8 @@ use world::UnixMs;
 use world::net::{Caller, FORWARDED_FOR, FastPath, Source, Taken, buffers};
 
 use super::admission::with_date;
-use super::{BODY_LEN_MAX, Edge, HEADERS, OVERLOADED, RETRY_AFTER_MS, Reply, read_ticket};
+use super::opens::OpenCall;
+use super::{BODY_LEN_MAX, Edge, HEADERS, OVERLOADED, RETRY_AFTER_MS, Reply};
 
 const HEADERS_MAX: usize = 32;
 /// Headers that change how a request is read or answered.
@@ -65,9 +66,9 @@ impl FastPath for PlainCalls {
         let reply = match caller {
             Ok(caller) if class == Class::Open => {
                 let edge = Arc::clone(edge);
-                let ticket = read_ticket(body);
+                let call = OpenCall::read(body);
                 let answer = async move {
-                    let reply = edge.answer_open(caller, ticket).await;
+                    let reply = edge.answer_open(caller, call).await;
                     let mut output = Vec::new();
                     write(&edge, reply, edge.clock.now(), &mut output);
                     output

@@ -5,7 +5,7 @@
 use access_client::link::pb;
 use access_client::link::pb::calls_server::{Calls, CallsServer};
 use access_client::link::pb::reply::Body;
-use access_client::wire::{ListedPacket, ShakeAnswer, Shaken, WinLimit, WonPacket};
+use access_client::wire::{ListedPacket, OpenedPacket, ShakeAnswer, Shaken, WinLimit, WonPacket};
 use async_trait::async_trait;
 use ticket::money::Fen;
 use ticket::record::Kind;

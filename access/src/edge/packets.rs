@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use ticket::allowance::Chances;
+use ticket::support_code::SupportCode;
 
 use super::*;
 use crate::opener::{Events, ListedPacket};
@@ -23,6 +24,15 @@ pub(super) struct PageQuery {
     events: Events,
     /// Packets to look at instead, separated by commas.
     ids: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    list: PacketList,
+    /// Only on the first page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    support_code: Option<String>,
 }
 
 impl Edge {
@@ -98,9 +108,14 @@ pub(super) async fn list(
     query: Result<Query<PageQuery>, QueryRejection>,
 ) -> Reply {
     let listed = match query {
-        Ok(Query(PageQuery { ids: Some(ids), .. })) => edge.look_at_ids(caller.user, &ids).await,
+        Ok(Query(PageQuery { ids: Some(ids), .. })) => {
+            edge.look_at_ids(caller.user, &ids).await.map(|list| Listed { list, support_code: None })
+        }
         Ok(Query(PageQuery { after, events, .. })) => {
-            edge.packets_of(caller.participant(), events, &after).await
+            let support_code = after.is_empty().then(|| SupportCode(caller.user.id).to_string());
+            edge.packets_of(caller.participant(), events, &after)
+                .await
+                .map(|list| Listed { list, support_code })
         }
         Err(error) => Err(bad_request(format!("The query is not valid: {error}."))),
     };

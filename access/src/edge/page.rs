@@ -2,131 +2,142 @@
 //! build step.
 //!
 //! Invariant: only these files run with access to the session, and they call only this edge. Sponsors'
-//! scripts run in a frame without an origin.
+//! scripts run in a frame without an origin. A cluster with a signer of `wx.config` also admits WeChat's JS-SDK, and
+//! calls to that signer.
+//!
+//! Not here: its scripts and styles (`assets`).
 
 use std::future::ready;
-use std::sync::LazyLock;
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
 
-use access_client::wire::PublicState;
-use axum::extract::DefaultBodyLimit;
-use axum::http::{HeaderMap, StatusCode, header};
+use access_client::wire::{PublicEvent, PublicState};
+use askama::Template;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use serde_json::json;
-use ticket::campaign::Picture;
 use ticket::limits::JWT_LEN_MAX;
 use ticket::manifest::Roster;
+use ticket::sessions::is_policy_source;
 use world::net::NO_STORE;
 
-use super::{Body, Refusal, bad_request, read_body};
+use super::assets::{ASSETS, Asset, HTML, POLICY, SCRIPT, STYLE, version_of, with_versions};
+use super::{Body, Edge, Refusal, bad_request, read_body, resources};
 use crate::announcement::PublicFacts;
 
-/// A file of the page, compiled into the program.
-#[derive(Clone, Copy)]
-pub(super) struct PageFile {
-    pub path: &'static str,
-    content_type: &'static str,
-    text: &'static str,
-}
-
-const HTML: &str = "text/html; charset=utf-8";
-const CSS: &str = "text/css; charset=utf-8";
-const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
-
-const INDEX: &str = include_str!("page/index.html");
-const STYLE: &str = include_str!("page/page.css");
-/// The JavaScript client, which apps use too.
-const CLIENT: &str = include_str!("../../js/hongbao.js");
-
-/// The page's modules, each after those that it imports. An import takes one line and renames nothing.
-const MODULES: [&str; 9] = [
-    CLIENT,
-    include_str!("page/texts.js"),
-    include_str!("page/dom.js"),
-    include_str!("page/session.js"),
-    include_str!("page/brand.js"),
-    include_str!("page/media.js"),
-    include_str!("page/timetable.js"),
-    include_str!("page/winnings.js"),
-    include_str!("page/page.js"),
-];
-
-/// All modules as one, so that each user of a crowd makes one request for them.
-static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    let lines = MODULES.into_iter().flat_map(|module| module.split_inclusive('\n'));
-    lines.filter(|line| !line.starts_with("import ")).collect()
-});
-
-pub(super) static FILES: LazyLock<Vec<PageFile>> = LazyLock::new(|| {
-    vec![
-        PageFile { path: "/", content_type: HTML, text: INDEX },
-        PageFile { path: "/page.css", content_type: CSS, text: STYLE },
-        PageFile { path: "/notices.js", content_type: JAVASCRIPT, text: include_str!("page/notices.js") },
-        PageFile { path: "/page.js", content_type: JAVASCRIPT, text: SCRIPT.as_str() },
-        PageFile { path: "/worker.js", content_type: JAVASCRIPT, text: include_str!("page/worker.js") },
-        PageFile { path: "/hongbao.js", content_type: JAVASCRIPT, text: CLIENT },
-        PageFile { path: FRAME, content_type: HTML, text: include_str!("page/frame.html") },
-    ]
-});
-const FRAME: &str = "/frame.html";
+pub(super) const HOME: &str = "/";
 /// Path to which a login service posts a form with the token. Browsers record addresses in their history, but no forms.
 pub(super) const ENTRANCE: &str = "/enter";
 /// Room for a token and a few other fields.
 const FORM_LEN_MAX: usize = JWT_LEN_MAX + 1_024;
+
+const INDEX: &str = include_str!("page/index.html");
+static VERSIONED_INDEX: LazyLock<String> = LazyLock::new(|| with_versions(INDEX, '"'));
 /// The element of [`INDEX`] in which the page finds that form.
 const FORM_PLACE: &str = r#"<script type="text/plain" id="form">"#;
+/// The element of [`INDEX`] that [`Head`] replaces.
+const HEAD_PLACE: &str = "<title>Red packets</title>";
 
-/// `child-src` covers the frame, and the service worker where a browser does not count it among the scripts.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; connect-src 'self'; \
-                      media-src blob:; child-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-const FRAME_POLICY: &str =
-    "sandbox allow-scripts; default-src 'unsafe-inline' 'unsafe-eval' data: blob:; frame-ancestors 'self'";
+/// The file that `wechat.js` loads.
+const WECHAT_SDK: &str = "https://res.wx.qq.com/open/js/jweixin-1.6.0.js";
+/// WeChat on Android has signalled to its bridge through a frame of this scheme.
+const WECHAT_FRAMES: &str = "weixin:";
 
-pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Vec<(&'static str, MethodRouter<S>)> {
-    let route = |file: PageFile| {
-        let tag = format!("\"{}\"", &blake3::hash(file.text.as_bytes()).to_hex()[..16]);
-        (file.path, get(move |headers: HeaderMap| ready(serve(&headers, file, &tag))))
+/// The tags from which chats make the preview of a link. They run no script.
+#[derive(Template)]
+#[template(path = "head.html")]
+struct Head<'a> {
+    title: &'a str,
+    description: Option<&'a str>,
+    picture: Option<String>,
+}
+
+impl Head<'_> {
+    /// Returns `None` without an event.
+    fn of<'a>(event: &'a PublicEvent, origin: &str) -> Option<Head<'a>> {
+        let brand = &event.brand;
+        let picture = [&brand.share_url, &brand.banner_url, &brand.logo_url].into_iter().flatten().next();
+        Some(Head {
+            title: brand.title.as_deref().or(event.name.as_deref())?,
+            description: brand.description.as_deref(),
+            picture: picture.map(|path| format!("{origin}{path}")),
+        })
+    }
+}
+
+pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
+    let route = |asset: &'static Asset| {
+        (asset.path, get(move |query, asked: HeaderMap| ready(asset.serve(query, &asked))))
     };
     let entrance = post(enter).layer(DefaultBodyLimit::max(FORM_LEN_MAX));
-    FILES.iter().copied().map(route).chain([(ENTRANCE, entrance)]).collect()
+    ASSETS.iter().map(route).chain([(HOME, get(home)), (ENTRANCE, entrance)]).collect()
+}
+
+/// Returns the page, unless the browser has it. Browsers ask each time, so they learn of new versions of its files.
+async fn home(State(edge): State<Arc<Edge>>, uri: Uri, asked: HeaderMap) -> Response {
+    let announcement = edge.announcement().ok();
+    let head = announcement.as_ref().and_then(|announced| Head::of(&announced.event, &origin(&uri, &asked)));
+    let document = match head {
+        Some(head) => VERSIONED_INDEX.replacen(HEAD_PLACE, &head.to_string(), 1),
+        None => VERSIONED_INDEX.clone(),
+    };
+    let policy = edge.page_policy();
+    let tag = format!("\"{}\"", version_of(&format!("{policy}{document}")));
+    let is_known = resources::has(&asked, &tag);
+    let headers = (document_headers("no-cache", policy), [(header::ETAG, tag)]);
+    if is_known {
+        (StatusCode::NOT_MODIFIED, headers, ()).into_response()
+    } else {
+        (headers, document).into_response()
+    }
 }
 
 /// Returns the page with the posted form in it. The page treats its token like that of a link.
-async fn enter(body: Body) -> Result<Response, Refusal> {
+async fn enter(State(edge): State<Arc<Edge>>, body: Body) -> Result<Response, Refusal> {
     let body = read_body(body)?;
     // None of these can end the element that holds them.
     let is_encoded = |byte: u8| byte.is_ascii_alphanumeric() || b"*-._~%+=&".contains(&byte);
     let form = std::str::from_utf8(&body).ok().filter(|form| form.bytes().all(is_encoded));
     let form = form.ok_or_else(|| bad_request("The body is not a URL-encoded form.".to_owned()))?;
-    let head = [
-        (header::CONTENT_TYPE, HTML),
-        (header::CACHE_CONTROL, NO_STORE),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::REFERRER_POLICY, "no-referrer"),
-    ];
-    Ok((head, INDEX.replace(FORM_PLACE, &format!("{FORM_PLACE}{form}"))).into_response())
+    let document = VERSIONED_INDEX.replace(FORM_PLACE, &format!("{FORM_PLACE}{form}"));
+    Ok((document_headers(NO_STORE, edge.page_policy()), document).into_response())
 }
 
-/// Returns a file, unless the browser already has this version. Browsers revalidate each time, so the files
-/// always match each other. The frame is cached instead, because every shake may load it.
-fn serve(headers: &HeaderMap, file: PageFile, tag: &str) -> Response {
-    let PageFile { path, content_type, text } = file;
-    let caching = if path == FRAME { "max-age=3600" } else { "no-cache" };
-    let policy = if path == FRAME { FRAME_POLICY } else { POLICY };
-    let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
-    let is_known = known.is_some_and(|tags| tags.contains(tag));
-    let head = [
-        (header::CONTENT_TYPE, content_type),
-        (header::CACHE_CONTROL, caching),
-        (header::ETAG, tag),
+fn document_headers(caching: &str, policy: String) -> [(HeaderName, String); 5] {
+    [
+        (header::CONTENT_TYPE, HTML.to_owned()),
+        (header::CACHE_CONTROL, caching.to_owned()),
         (header::CONTENT_SECURITY_POLICY, policy),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::REFERRER_POLICY, "no-referrer"),
-        // Pages of other origins import the client.
-        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
-    ];
-    if is_known { (StatusCode::NOT_MODIFIED, head).into_response() } else { (head, text).into_response() }
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff".to_owned()),
+        (header::REFERRER_POLICY, "no-referrer".to_owned()),
+    ]
+}
+
+/// Returns the origin under which the public reaches the page, because chats want a picture's whole address. It is
+/// empty for a trial on this machine, which may have no TLS.
+fn origin(uri: &Uri, asked: &HeaderMap) -> String {
+    let named = asked.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let is_local = |host: &str| {
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+    };
+    let public = uri.authority().or(named.as_ref()).filter(|authority| !is_local(authority.host()));
+    public.map(|authority| format!("https://{authority}")).unwrap_or_default()
+}
+
+impl Edge {
+    fn page_policy(&self) -> String {
+        let sessions = self.node.sessions();
+        let signer = sessions.as_ref().and_then(|sessions| sessions.wx_config_url.as_deref());
+        let Some(signer) = signer.filter(|signer| is_policy_source(signer)) else { return POLICY.to_owned() };
+        let policy = POLICY
+            .replace("script-src 'self'", &format!("script-src 'self' {WECHAT_SDK}"))
+            .replace("connect-src 'self'", &format!("connect-src 'self' {signer}"));
+        format!("{policy}; frame-src 'self' {WECHAT_FRAMES}")
+    }
 }
 
 /// Returns the page of a plan as one document that needs no node. It shows the start of the first slot, and a tap
@@ -140,11 +151,7 @@ pub fn preview(roster: &Roster, name: &str, timezone: &str) -> String {
         slots: roster.planned_windows(),
         ..PublicFacts::default()
     };
-    let mut event = facts.describe(Some(roster));
-    if let Some(campaign) = &roster.campaign {
-        event.brand.logo_url = campaign.brand.logo.as_ref().map(Picture::data_url);
-        event.brand.banner_url = campaign.brand.banner.as_ref().map(Picture::data_url);
-    }
+    let event = facts.describe(Some(roster), |_, picture| picture.data_url());
     let sponsors: Vec<&str> = roster.pages.iter().map(|batch| batch.sponsor.as_str()).collect();
     // Without this character, no text can end the element that holds it.
     let plan = json!({ "event": event, "sponsors": sponsors }).to_string().replace('<', "\\u003c");

@@ -10,32 +10,37 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
 use serde_json::json;
+use ticket::campaign::PictureKind;
 use world::rights::PortKind;
 
 use super::admission::admitted;
 use super::{
-    BODY_LEN_MAX, Edge, HEADERS, METHOD_NOT_ALLOWED, NOT_FOUND, event, grpc, open, packets, page, payout,
-    resources, shake,
+    BODY_LEN_MAX, Edge, HEADERS, METHOD_NOT_ALLOWED, NOT_FOUND, event, grpc, opens, packets, page, payout,
+    resources, shake, visits,
 };
-use crate::announcement::{BANNER_PATH, EVENT_PATH, LOGO_PATH};
+use crate::announcement::{EVENT_PATH, picture_path};
 
 /// OpenAPI description of [`calls`]. `tests/edge/openapi.rs` checks it against a running edge.
 const DESCRIPTION: &str = include_str!("openapi.json");
 
 pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
-    vec![
+    let picture =
+        |kind| (picture_path(kind), get(move |edge, query, asked| event::picture(kind, edge, query, asked)));
+    let mut calls = vec![
         (EVENT_PATH, get(event::show)),
-        (LOGO_PATH, get(event::logo)),
-        (BANNER_PATH, get(event::banner)),
+        (visits::VISIT, post(visits::visit)),
+        (visits::CLICK, post(visits::click)),
         ("/v1/shake", post(shake)),
-        ("/v1/open", post(open)),
+        ("/v1/open", post(opens::open)),
         ("/v1/packets", get(packets::list)),
         ("/v1/payout", get(payout::show).post(payout::withdraw)),
         ("/v1/resources/manifest", get(resources::manifest)),
         ("/v1/resources/{digest}", get(resources::object)),
         ("/v1/openapi.json", get(description)),
         ("/healthz", get(health)),
-    ]
+    ];
+    calls.extend(PictureKind::ALL.map(picture));
+    calls
 }
 
 pub fn router(edge: Arc<Edge>) -> Router {

@@ -13,6 +13,7 @@ mod proxies;
 mod reads;
 mod resources;
 mod sessions;
+mod visits;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -37,7 +38,7 @@ use world::rights::{PortKind, Right};
 
 use super::routes::{calls, health};
 use super::*;
-use crate::opener::{ListedPacket, Payout, PayoutFailure};
+use crate::opener::{ListedPacket, Opened, OpenedPacket, Payout, PayoutFailure};
 use crate::testkit::{BUILD, Deployment, SLOT_MS, START, eventually, set_zone};
 
 mod admission;
@@ -74,7 +75,7 @@ impl TestOpener {
 
 #[async_trait]
 impl Opener for TestOpener {
-    async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
+    async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<Opened, Refusal> {
         if self.slow.load(Ordering::SeqCst) {
             self.entered.notify_one();
             self.go_on.notified().await;
@@ -86,7 +87,8 @@ impl Opener for TestOpener {
             return Err(Refusal { limit: Some(reached), ..never("limit_reached", "No more.") });
         }
         let amount = ticket::money::Fen::new(123);
-        Ok(*self.opened.lock().insert(OpenedPacket { packet: issue.record.packet_id(BUILD), amount }))
+        let packet = OpenedPacket { packet: issue.record.packet_id(BUILD), amount };
+        Ok(Opened { packet, is_repeat: self.opened.lock().replace(packet) == Some(packet) })
     }
 
     async fn packets(

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::money::Fen;
 
-/// Maximum size of the logo and of the banner. Every visitor loads them.
+/// Maximum size of each picture of a brand. Every visitor loads them.
 pub const PICTURE_BYTES_MAX: usize = 512 << 10;
 /// Maximum length of the name of an event, an organiser or a sponsor.
 pub const NAME_BYTES_MAX: usize = 200;
@@ -35,7 +35,7 @@ pub struct Campaign {
     pub prizes: Vec<Prize>,
 }
 
-/// The look of the event's page. An empty text is not set.
+/// The look of the event's page. An empty text is not set. The fields after `links` need format 6 of the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Brand {
@@ -46,6 +46,52 @@ pub struct Brand {
     pub rules: String,
     /// By sponsor.
     pub links: BTreeMap<u32, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub game: Game,
+    /// One line, for the first screen and the preview of a link.
+    #[serde(skip_serializing_if = "is_default")]
+    pub description: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub footer: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub words: BTreeMap<Phrase, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub background_picture: Option<Picture>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub packet_picture: Option<Picture>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub share_picture: Option<Picture>,
+}
+
+/// The gesture by which users shake. Nodes treat both alike.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Game {
+    #[default]
+    Shake,
+    /// Packets fall, and users tap them.
+    Rain,
+}
+
+/// A sentence of the page that a brand can replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phrase {
+    Button,
+    Win,
+    Miss,
+    End,
+}
+
+/// The place of a picture in a brand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PictureKind {
+    Logo,
+    Banner,
+    Background,
+    Packet,
+    /// Shown in the preview of a link.
+    Share,
 }
 
 /// Colours as `#rrggbb`.
@@ -102,6 +148,89 @@ impl Campaign {
         match self.brand.links.values().find(|link| !is_link(link)) {
             Some(text) => Err(format!("{text:?} is not an https link")),
             None => Ok(()),
+        }
+    }
+}
+
+impl Brand {
+    pub fn picture(&self, kind: PictureKind) -> Option<&Picture> {
+        let picture = match kind {
+            PictureKind::Logo => &self.logo,
+            PictureKind::Banner => &self.banner,
+            PictureKind::Background => &self.background_picture,
+            PictureKind::Packet => &self.packet_picture,
+            PictureKind::Share => &self.share_picture,
+        };
+        picture.as_ref()
+    }
+
+    pub fn picture_mut(&mut self, kind: PictureKind) -> &mut Option<Picture> {
+        match kind {
+            PictureKind::Logo => &mut self.logo,
+            PictureKind::Banner => &mut self.banner,
+            PictureKind::Background => &mut self.background_picture,
+            PictureKind::Packet => &mut self.packet_picture,
+            PictureKind::Share => &mut self.share_picture,
+        }
+    }
+
+    /// Returns the pictures that are set, in the order of [`PictureKind::ALL`].
+    pub fn pictures(&self) -> impl Iterator<Item = (PictureKind, &Picture)> {
+        PictureKind::ALL.into_iter().filter_map(|kind| Some((kind, self.picture(kind)?)))
+    }
+
+    /// Returns true if it sets anything that the formats before 6 cannot hold.
+    pub(crate) fn is_extended(&self) -> bool {
+        let has_text = !self.description.is_empty() || !self.footer.is_empty() || !self.words.is_empty();
+        let has_picture = self.pictures().any(|(kind, _)| kind > PictureKind::Banner);
+        self.game != Game::Shake || has_text || has_picture
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Game {
+    pub fn name(self) -> &'static str {
+        match self {
+            Game::Shake => "shake",
+            Game::Rain => "rain",
+        }
+    }
+}
+
+impl Phrase {
+    pub const ALL: [Phrase; 4] = [Phrase::Button, Phrase::Win, Phrase::Miss, Phrase::End];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Phrase::Button => "button",
+            Phrase::Win => "win",
+            Phrase::Miss => "miss",
+            Phrase::End => "end",
+        }
+    }
+}
+
+impl PictureKind {
+    /// The order is frozen, because the seeds of a build depend on it.
+    pub const ALL: [PictureKind; 5] = [
+        PictureKind::Logo,
+        PictureKind::Banner,
+        PictureKind::Background,
+        PictureKind::Packet,
+        PictureKind::Share,
+    ];
+
+    /// Returns its key in a script.
+    pub fn key(self) -> &'static str {
+        match self {
+            PictureKind::Logo => "logo",
+            PictureKind::Banner => "banner",
+            PictureKind::Background => "background_picture",
+            PictureKind::Packet => "packet_picture",
+            PictureKind::Share => "share_picture",
         }
     }
 }

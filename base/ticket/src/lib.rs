@@ -46,6 +46,7 @@ pub mod sessions;
 pub mod sign;
 pub mod steering;
 pub mod succession;
+pub mod support_code;
 pub mod term;
 mod text;
 pub mod token;

@@ -11,7 +11,9 @@ pub const EVENT_FORMAT: u32 = 2;
 /// Format of the record of sessions while it has issuers (`sessions`).
 pub const SESSIONS_FORMAT_WITH_ISSUERS: u32 = 2;
 /// Format of that record while it has an allowance claim or a login URL.
-pub const SESSIONS_FORMAT: u32 = 3;
+pub const SESSIONS_FORMAT_WITH_LOGIN: u32 = 3;
+/// Format of that record while it has an address that signs `wx.config`.
+pub const SESSIONS_FORMAT: u32 = 4;
 /// Format of the list of large packets, which the planner writes into a build.
 pub const INSTANT_LIST_FORMAT: u16 = 1;
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 use world::UnixMs;
 use world::text::{Language, grouped};
 
-use crate::campaign::{Campaign, Prize};
+use crate::campaign::{Campaign, Game, Prize};
 use crate::manifest::Roster;
 use crate::money::yuan;
 use crate::steering::SlotWindow;
@@ -41,13 +41,17 @@ impl<'a> Notice<'a> {
         Notice { limits: roster.user_limits(), campaign, roster, slots }
     }
 
-    /// Returns the sections that have something to say. `time` formats a moment.
-    pub fn sections(&self, language: Language, time: &dyn Fn(UnixMs) -> String) -> Vec<Section> {
+    /// Returns the sections that have something to say. `period` formats a round's start and end.
+    pub fn sections(
+        &self,
+        language: Language,
+        period: &dyn Fn(UnixMs, UnixMs) -> [String; 2],
+    ) -> Vec<Section> {
         let terms = &self.campaign.terms;
         let sections = [
             (language.pick("Organiser", "主办方"), paragraphs(&terms.organiser)),
             (language.pick("Contact", "联系方式"), paragraphs(&terms.contact)),
-            (language.pick("Times", "活动时间"), self.times(language, time)),
+            (language.pick("Times", "活动时间"), self.times(language, period)),
             (language.pick("Conditions", "参与条件"), paragraphs(&terms.conditions)),
             (language.pick("Prizes", "奖项设置"), self.prizes(language)),
             (language.pick("Limits", "领取上限"), self.user_limits(language)),
@@ -57,10 +61,9 @@ impl<'a> Notice<'a> {
         filled.map(|(heading, lines)| Section { heading: heading.to_owned(), lines }).collect()
     }
 
-    fn times(&self, language: Language, time: &dyn Fn(UnixMs) -> String) -> Vec<String> {
+    fn times(&self, language: Language, period: &dyn Fn(UnixMs, UnixMs) -> [String; 2]) -> Vec<String> {
         let line = |(number, slot): (u32, &SlotWindow)| {
-            let start = time(slot.start_ms);
-            let end = time(slot.end_ms);
+            let [start, end] = period(slot.start_ms, slot.end_ms);
             let is_empty = self.roster.slot(slot.slot).is_none_or(|planned| planned.count == 0);
             let remark = if is_empty { language.pick(" (no packets)", "（无红包）") } else { "" };
             language.pick(
@@ -116,9 +119,15 @@ impl<'a> Notice<'a> {
     }
 
     fn claiming(&self, language: Language) -> Vec<String> {
+        let gesture = match self.campaign.brand.game {
+            Game::Shake => language.pick("Shake or tap", "摇一摇或点击"),
+            Game::Rain => language.pick("Tap the falling packets", "点击落下的红包"),
+        };
         let method = language.pick(
-            "Shake or tap during a round. The result appears at once; the odds depend on how many take part.",
-            "在每轮时间内摇一摇或点击参与，即时开奖；中奖概率取决于参与人数。",
+            format!(
+                "{gesture} during a round. The result appears at once; the odds depend on how many take part."
+            ),
+            format!("在每轮时间内{gesture}参与，即时开奖；中奖概率取决于参与人数。"),
         );
         let grace_ms = self.roster.open_grace_ms;
         let grace = if grace_ms.is_multiple_of(HOUR_MS) {
@@ -140,7 +149,7 @@ impl<'a> Notice<'a> {
             "Money that is not received by the organiser's payout deadline lapses.",
             "在主办方规定的兑付截止时间前未领取的奖金，视为放弃。",
         );
-        [method.to_owned(), expiry, lapse.to_owned()].into_iter().chain(tax).collect()
+        [method, expiry, lapse.to_owned()].into_iter().chain(tax).collect()
     }
 }
 

@@ -10,7 +10,7 @@
 //! `keys` holds single Ed25519 keys. Their JSON Web Tokens name the cluster in `aud` and the user in `sub`.
 //! Every other login service is listed under `"issuers":{"name":{…}}` (see `login`). A record with issuers
 //! has format 2, so that an older version cannot drop them by rewriting the record. For the same reason, a record
-//! with an `allowance_claim` or a `login_url` has format 3.
+//! with an `allowance_claim` or a `login_url` has format 3, and one with a `wx_config_url` format 4.
 //!
 //! Invariants: there is always at least one key or issuer. An issuer has exactly one user claim, and at most one
 //! allowance claim. A revoked session stays revoked until it expires.
@@ -23,7 +23,7 @@ use world::UnixMs;
 
 use crate::control::FORMAT;
 use crate::id::UserId;
-use crate::limits::{SESSIONS_FORMAT, SESSIONS_FORMAT_WITH_ISSUERS};
+use crate::limits::{SESSIONS_FORMAT, SESSIONS_FORMAT_WITH_ISSUERS, SESSIONS_FORMAT_WITH_LOGIN};
 use crate::login::{DEFAULT_USER_CLAIM, Issuer, IssuerSettings};
 use crate::sign::VerifyingKey;
 use crate::token::{AHEAD_MAX, Session};
@@ -56,6 +56,9 @@ pub struct SessionRecord {
     /// Address to which the page sends users who have no valid session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login_url: Option<String>,
+    /// Address that signs the page's `wx.config`. The page loads WeChat's JS-SDK only if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wx_config_url: Option<String>,
     pub users: BTreeMap<UserId, UnixMs>,
     pub tokens: BTreeMap<u64, UnixMs>,
 }
@@ -69,6 +72,7 @@ impl SessionRecord {
             keys,
             issuers: BTreeMap::new(),
             login_url: None,
+            wx_config_url: None,
             users: BTreeMap::new(),
             tokens: BTreeMap::new(),
         }
@@ -142,6 +146,19 @@ impl SessionRecord {
         self.format = self.oldest_format();
     }
 
+    /// Fails for an address that a content policy cannot name.
+    pub fn set_wx_config_url(&mut self, url: Option<String>) -> Result<(), String> {
+        if !url.as_deref().is_none_or(is_policy_source) {
+            return Err(
+                "the address that signs wx.config must be like https://login.example/wx-config, without a query"
+                    .to_owned(),
+            );
+        }
+        self.wx_config_url = url;
+        self.format = self.oldest_format();
+        Ok(())
+    }
+
     /// Returns true if the tokens of some login service can carry allowances.
     pub fn reads_allowances(&self) -> bool {
         self.issuers.values().any(|issuer| issuer.settings().allowance_claim.is_some())
@@ -149,8 +166,10 @@ impl SessionRecord {
 
     /// Returns the oldest format that can hold the record.
     fn oldest_format(&self) -> u32 {
-        if self.login_url.is_some() || self.reads_allowances() {
+        if self.wx_config_url.is_some() {
             SESSIONS_FORMAT
+        } else if self.login_url.is_some() || self.reads_allowances() {
+            SESSIONS_FORMAT_WITH_LOGIN
         } else if self.issuers.is_empty() {
             FORMAT
         } else {
@@ -240,6 +259,12 @@ impl SessionRecord {
     }
 }
 
+/// Returns true for an address that adds nothing but itself to a content policy.
+pub fn is_policy_source(url: &str) -> bool {
+    let has_scheme = url.starts_with("https://") || url.starts_with("http://");
+    has_scheme && url.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/-._~%".contains(&byte))
+}
+
 fn taken(name: &str) -> String {
     format!("session key {name} already exists: retire it, or add a different key under a different id")
 }
@@ -321,6 +346,22 @@ mod tests {
 
     fn issuer_with_allowances() -> IssuerSettings {
         IssuerSettings { allowance_claim: Some("chances".to_owned()), ..issuer("sub") }
+    }
+
+    #[test]
+    fn a_signer_of_wx_config_needs_format_4_and_cannot_widen_a_policy() {
+        let text = r#"{"format":4,"keys":{},"wx_config_url":"https://i/wx-config","users":{},"tokens":{}}"#;
+        let mut known: SessionRecord =
+            crate::control::decode(crate::control::SESSIONS_KEY, text.as_bytes()).unwrap();
+        for url in
+            ["https://i/a;script-src", "https://*.i/", "https://i/ https://j/", "https://i/?a", "data:"]
+        {
+            assert!(known.set_wx_config_url(Some(url.to_owned())).is_err(), "{url}");
+        }
+        known.set_wx_config_url(Some("https://i/wx-config".to_owned())).unwrap();
+        assert_eq!(serde_json::to_string(&known).unwrap(), text);
+        known.set_wx_config_url(None).unwrap();
+        assert_eq!(known.format, FORMAT);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use world::UnixMs;
 
 use crate::amendment::{Changes, Deposit, Move, PacketChange, Packets, Term, TermChange};
-use crate::campaign::{Campaign, Picture, Prize};
+use crate::campaign::{Campaign, Game, Prize};
 use crate::digest::Digest;
 use crate::id::{BatchId, SlotNo};
 use crate::manifest::{BatchEntry, FileEntry, Manifest, WindowEntry};
@@ -233,12 +233,16 @@ fn described(manifest: &Manifest) -> BTreeMap<(Option<u32>, String), Term> {
 fn campaign_terms(campaign: &Campaign) -> Vec<(String, String)> {
     let Campaign { name, brand, terms, prizes, default_allowance: _ } = campaign;
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    let picture = |picture: &Picture| format!("{}, digest {}", picture.media_type, picture.digest());
+    let pictures = brand.pictures().map(|(kind, picture)| {
+        (kind.key().replace('_', " "), format!("{}, digest {}", picture.media_type, picture.digest()))
+    });
+    let words = brand.words.iter().map(|(phrase, text)| (format!("{} text", phrase.name()), text.clone()));
     let shown = [
         ("name", text(name)),
         ("title", text(&brand.title)),
-        ("logo", brand.logo.as_ref().map(picture)),
-        ("banner", brand.banner.as_ref().map(picture)),
+        ("game", (brand.game != Game::default()).then(|| brand.game.name().to_owned())),
+        ("description", text(&brand.description)),
+        ("footer", text(&brand.footer)),
         ("background colour", brand.colours.background.clone()),
         ("packet colour", brand.colours.packet.clone()),
         ("accent colour", brand.colours.accent.clone()),
@@ -256,5 +260,5 @@ fn campaign_terms(campaign: &Campaign) -> Vec<(String, String)> {
     };
     let judged = judged.into_iter().filter_map(|(name, value)| Some((name.to_string(), value?)));
     let shown = shown.into_iter().filter_map(|(what, value)| Some((what.to_owned(), value?)));
-    shown.chain(judged).chain(prizes.iter().map(prize)).collect()
+    shown.chain(pictures).chain(words).chain(judged).chain(prizes.iter().map(prize)).collect()
 }

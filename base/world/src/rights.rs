@@ -137,10 +137,12 @@ const ROWS: &[Row] = &[
     row(Admin, Unrecorded(Marketing), "GET", &["/v1/me", "/v1/nodes", "/v1/event", "/v1/events", "/v1/events/*"]),
     row(Admin, Unrecorded(Marketing), "GET", &["/v1/builds/*/roster", "/v1/builds/*/statement", "/v1/payouts"]),
     row(Admin, Unrecorded(Marketing), "GET", &["/v1/builds/*/balances", "/v1/builds/*/participants"]),
+    row(Admin, Unrecorded(Marketing), "GET", &["/v1/builds/*/traffic"]),
     // Support queries. The node reads the books, the queue and the journals, which these roles may not read
     // directly.
     row(Admin, Unrecorded(Support), "GET", &["/v1/packets/*", "/v1/sessions", "/v1/builds/*/keys"]),
     row(Admin, Unrecorded(Support), "GET", &["/v1/builds/*/opens/*", "/v1/builds/*/wins/*", "/v1/builds/*/purses/*"]),
+    row(Admin, Unrecorded(Support), "GET", &["/v1/builds/*/logins/*"]),
     // These list users, or contain all data.
     row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot", "/v1/payer/check"]),
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
@@ -192,6 +194,11 @@ const ROWS: &[Row] = &[
     row(Edge, Anybody, "GET", &["/v1/resources/*", "/healthz"]),
     row(Edge, Anybody, "GET", &["/v1/event", "/v1/event/logo", "/v1/event/banner", "/hongbao.js"]),
     row(Edge, Anybody, "OPTIONS", &["/v1/event", "/v1/event/logo", "/v1/event/banner"]),
+    row(Edge, Anybody, "GET", &["/v1/event/background", "/v1/event/packet", "/v1/event/share"]),
+    row(Edge, Anybody, "OPTIONS", &["/v1/event/background", "/v1/event/packet", "/v1/event/share"]),
+    // Visitors are counted before they log in.
+    row(Edge, Anybody, "POST", &["/v1/visit", "/v1/click"]),
+    row(Edge, Anybody, "OPTIONS", &["/v1/visit", "/v1/click"]),
     row(Edge, Anybody, "GET", &["/v1/openapi.json", "/notices.js"]),
     row(Edge, Anybody, "OPTIONS", &["/v1/openapi.json", "/v1/payout"]),
     row(Edge, Anybody, "GET", &["/", "/page.css", "/page.js", "/worker.js", "/frame.html"]),

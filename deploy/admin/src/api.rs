@@ -345,8 +345,13 @@ pub enum SessionsRequest {
     Retire { id: String },
     /// Revokes all sessions of these users, and single tokens by their tags.
     Revoke { users: BTreeSet<UserId>, tokens: BTreeSet<u64> },
-    /// Sets or removes the address to which the page sends users without a valid session.
-    SetLoginUrl { url: Option<String> },
+    /// Sets or removes the address to which the page sends users without a valid session, and the one that signs
+    /// its `wx.config`.
+    SetLoginUrl {
+        url: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        wx_config_url: Option<String>,
+    },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

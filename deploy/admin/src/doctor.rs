@@ -147,6 +147,7 @@ async fn omissions(connected: &Connected, now: UnixMs) -> Result<Vec<Finding>> {
         has_login: !record.issuers.is_empty()
             || record.keys.len() > 1
             || !record.keys.contains_key("cluster.toml"),
+        has_unsigned_page: record.login_url.is_some() && record.wx_config_url.is_none(),
         has_edge_certificate: cluster.tls_dir.as_ref().is_some_and(|tls| tls.join("edge.crt").exists()),
         has_treasury: cluster.backup.is_some(),
         has_treasurers: cluster.treasurers == 1 || valid_treasurers(&people, now) >= FIRST_TREASURERS_MAX,

@@ -46,7 +46,7 @@ use crate::authority::rights::Checked;
 use crate::context::AdminContext;
 use crate::deletion::janitor::Janitor;
 use crate::endpoints;
-use crate::event::participants;
+use crate::event::{participants, traffic};
 use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
@@ -404,6 +404,7 @@ impl Services {
         }
         if admin.cluster.office.is_some() {
             tasks.run((Arc::clone(&admin.access), Arc::clone(&admin.store)), participants::keep_saved);
+            tasks.run((Arc::clone(&admin.access), Arc::clone(&admin.store)), traffic::keep_saved);
         }
         let office = limits.office.map(|port| (NodeAccess::new(Arc::clone(&admin), token.clone()), port));
         tasks.serve(ports.admin, endpoints::router(admin, token), limits.admin);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use access::mirror::Mirror;
 use access::node::AccessNode;
+use admin::api::SessionsRequest;
 use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -20,7 +21,9 @@ use serde::de::DeserializeOwned;
 use ticket::digest::Digest;
 use ticket::edition::Edition;
 use ticket::id::BuildId;
-use ticket::manifest::{MANIFEST_FORMAT_CAMPAIGN, MANIFEST_FORMAT_MOVES, Manifest, Roster};
+use ticket::manifest::{
+    MANIFEST_FORMAT_CAMPAIGN, MANIFEST_FORMAT_EXTENDED_BRAND, MANIFEST_FORMAT_MOVES, Manifest, Roster,
+};
 use ticket::sign::VerifyingKey;
 use tokio::sync::watch;
 use world::blocking::off_the_scheduler;
@@ -42,7 +45,7 @@ use crate::payouts::rules::Build;
 use crate::peers::node_list::NodeList;
 use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Links;
-use crate::peers::upgraded::{Answers, CAMPAIGNS, CASH, EDITIONS, MOVES, PURSES};
+use crate::peers::upgraded::{Answers, CAMPAIGNS, CASH, EDITIONS, MOVES, PUBLIC_PAGE, PURSES};
 use crate::process::storage::Storage;
 use crate::tally::ClaimCache;
 
@@ -164,8 +167,32 @@ impl AdminContext {
         CAMPAIGNS.check(&*self.kv, &CAMPAIGNS.ask(&self.connected()).await, what).await
     }
 
+    /// Checks that every node knows [`PUBLIC_PAGE`].
+    async fn check_public_page(&self, what: &str) -> Result<()> {
+        PUBLIC_PAGE.check(&*self.kv, &PUBLIC_PAGE.ask(&self.connected()).await, what).await
+    }
+
+    /// Checks that every node can read what a request would add to the record of sessions.
+    pub(crate) async fn check_sessions(&self, request: &SessionsRequest) -> Result<()> {
+        match request {
+            SessionsRequest::AddIssuer { issuer, .. } if issuer.allowance_claim.is_some() => {
+                self.check_campaigns("allowances").await
+            }
+            SessionsRequest::SetLoginUrl { wx_config_url: Some(_), .. } => {
+                self.check_public_page("WeChat's JS-SDK").await
+            }
+            SessionsRequest::SetLoginUrl { url: Some(_), .. } => {
+                self.check_campaigns("a login address").await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Checks that every node can read this manifest and its roster.
     pub(crate) async fn check_format(&self, manifest: &Manifest) -> Result<()> {
+        if manifest.format >= MANIFEST_FORMAT_EXTENDED_BRAND {
+            return self.check_public_page("rain, and a brand's further texts and pictures").await;
+        }
         if manifest.format >= MANIFEST_FORMAT_MOVES {
             let answers = CASH.ask(&self.connected()).await;
             return CASH.check(&*self.kv, &answers, "moves of money between a sponsor's rows").await;

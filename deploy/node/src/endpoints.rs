@@ -238,12 +238,16 @@ async fn read_build(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["builds", build, "balances"] => json(balances::read(kv, parse(build)?).await?),
         ["builds", build, "statement"] => json(support::statement(admin, parse(build)?).await?),
         ["builds", build, "opens", id] => json(support::opens(admin, parse(build)?, id).await?),
+        ["builds", build, "logins", user] => {
+            json(support::login(admin, parse(build)?, UserId(parse(user)?)).await?)
+        }
         ["builds", build, "wins", user] => {
             json(support::wins(admin, parse(build)?, UserId(parse(user)?)).await?)
         }
         ["builds", build, "purses", user] => json(reports::purse(kv, parse(build)?, user).await?),
         ["builds", build, "holds", user] => json(reports::hold(kv, parse(build)?, user).await?),
         ["builds", build, "participants"] => local(|| crate::event::participants::read(admin, parse(build)?)),
+        ["builds", build, "traffic"] => local(|| crate::event::traffic::saved(&admin.store, parse(build)?)),
         ["builds", build, "node-keys"] => {
             local(|| Ok(admin.store.missing_keys(admin.cluster.node(admin.node)?, parse(build)?)))
         }
@@ -296,9 +300,7 @@ async fn change(
         ("POST", ["money"]) => json(deeds::conclude(kv, by, &parse_json(body)?, now).await?),
         ("POST", ["sessions"]) => {
             let request = parse_json(body)?;
-            if let Some(feature) = sessions::newer_feature(&request) {
-                admin.check_campaigns(feature).await?;
-            }
+            admin.check_sessions(&request).await?;
             json(sessions::change(kv, &request, now).await?)
         }
         ("POST", ["resources"]) => json(admin.resources.change(kv, &parse_json(body)?, now).await?),

@@ -15,3 +15,4 @@ pub mod sponsors;
 pub mod steer;
 pub(crate) mod succession;
 pub(crate) mod support;
+pub(crate) mod traffic;

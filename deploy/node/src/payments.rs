@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use access::mirror::{Mirror, Records};
 use access::opener::{
-    Events, ListedPacket, OpenRefusal, OpenedPacket, Opener, PacketList, Payout, PayoutFailure,
+    Events, ListedPacket, OpenRefusal, Opened, OpenedPacket, Opener, PacketList, Payout, PayoutFailure,
 };
 use access::past::PastEvents;
 use admin::error::Result;
@@ -356,7 +356,7 @@ fn is_held(record: &EventRecord, now: UnixMs) -> bool {
 
 #[async_trait]
 impl Opener for Payments {
-    async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal> {
+    async fn open(&self, participant: &Participant, ticket: &Sealed) -> Result<Opened, OpenRefusal> {
         let began = self.clock.uptime();
         let (opened, is_past) =
             self.lanes.load_full().open(participant, ticket, (self.clock.now(), began)).await;
@@ -371,7 +371,9 @@ impl Opener for Payments {
             };
             OpenRefusal { code: code.name(), message, retryable, limit }
         };
-        opened.map(|opened| OpenedPacket { packet: opened.packet, amount: opened.amount }).map_err(refusal)
+        let opened = opened.map_err(refusal)?;
+        let packet = OpenedPacket { packet: opened.packet, amount: opened.amount };
+        Ok(Opened { packet, is_repeat: opened.again })
     }
 
     async fn packets(

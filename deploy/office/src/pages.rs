@@ -7,6 +7,7 @@ const PAGE: [File; 1] = [("", include_str!("../page/index.html"))];
 const PARTS: &[File] = &[
     ("api.js", include_str!("../page/api.js")),
     ("approvals.js", include_str!("../page/approvals.js")),
+    ("channels.js", include_str!("../page/channels.js")),
     ("cluster.js", include_str!("../page/cluster.js")),
     ("entrance.js", include_str!("../page/entrance.js")),
     ("event.js", include_str!("../page/event.js")),

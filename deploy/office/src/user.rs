@@ -8,17 +8,21 @@ use admin::text::rfc3339;
 use payment::payout::id::{ORDER_ID_LEN, SHORT_ID_LEN};
 use serde_json::{Value, json};
 use ticket::id::PacketId;
+use ticket::support_code::SupportCode;
 use ticket::user::Login;
 
 use crate::backend::Backend;
 
-/// Returns the `events` of `hongbao user show`, each with its name and time zone. `id` names the user, or one of his
-/// packets or orders.
+/// Returns the `events` of `hongbao user show`, each with its name and time zone. `id` names the user, or is his support code,
+/// or one of his packets or orders.
 pub(super) async fn look_up(backend: &dyn Backend, id: &str) -> Result<Value> {
     let reader = backend.reader();
     let support = Support::connect(&reader).await?;
     let (login, found_by) = match owner(&reader, &support, id).await? {
         Some(found) => found,
+        None if SupportCode::is_grouped(id) && SupportCode::parse(id).is_some() => {
+            return Ok(json!({ "user": id, "found_by": "code", "events": [], "deleted": 0 }));
+        }
         None => (id.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?, "user"),
     };
     let user = payment::names::find(backend.kv(), login).await?;
@@ -41,8 +45,11 @@ pub(super) async fn look_up(backend: &dyn Backend, id: &str) -> Result<Value> {
     Ok(json!({ "user": login.to_string(), "found_by": found_by, "events": events, "deleted": deleted.len() }))
 }
 
-/// Finds the user who has the packet or the order with this id, and says which it is.
+/// Finds the user who has this support code, or the packet or the order with this id, and says which it is.
 async fn owner(reader: &Connected, support: &Support<'_>, id: &str) -> Result<Option<(Login, &'static str)>> {
+    if let Some(login) = support.user_with_code(id).await? {
+        return Ok(Some((login, "code")));
+    }
     if let Ok(packet) = id.parse::<PacketId>() {
         match support.packet(packet).await {
             Ok(trace) => return Ok(trace.user_id.map(|login| (login, "packet"))),

@@ -22,6 +22,16 @@ const NAMES: &Patterns = &[
     ("title", "页面标题"),
     ("logo", "标志"),
     ("banner", "横幅"),
+    ("background picture", "背景图片"),
+    ("packet picture", "红包图片"),
+    ("share picture", "分享图片"),
+    ("game", "玩法"),
+    ("description", "活动简介"),
+    ("footer", "页脚"),
+    ("button text", "按钮文案"),
+    ("win text", "中奖文案"),
+    ("miss text", "未中奖文案"),
+    ("end text", "结束文案"),
     ("background colour", "背景色"),
     ("packet colour", "红包颜色"),
     ("accent colour", "强调色"),
@@ -61,7 +71,10 @@ pub fn value(what: &str, text: &str, language: Language) -> String {
         }
         "slot" => translate(text, &[("day *", "日序号 *")]),
         "key" | "maximum" => translate(text, &[("* yuan", "* 元")]),
-        "logo" | "banner" => translate(text, &[("*, digest *", "*，摘要 *")]),
+        "game" => translate(text, &[("rain", "红包雨")]),
+        "logo" | "banner" | "background" | "packet" | "share" => {
+            translate(text, &[("*, digest *", "*，摘要 *")])
+        }
         _ => text.to_owned(),
     };
     language.pick(text.to_owned(), chinese)

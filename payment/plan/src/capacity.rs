@@ -25,6 +25,7 @@
 //! because they are written in batches; and the calls of more than the three openers that were measured.
 
 mod demand;
+mod logins;
 mod serial;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ use ticket::rules::Rules;
 use world::UnixMs;
 
 use self::demand::Demand;
+pub use self::logins::{Logins, WECHAT_LOGINS_PER_MINUTE};
 pub use self::serial::{
     Following, LaterCosts, PAYER_ORDERS_PER_S, SETTLER_OPENINGS, TREASURIES_MAX, settlers_per_zone,
 };
@@ -148,6 +150,7 @@ pub struct SlotProposal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Proposal {
     pub shakes_per_s: u64,
+    pub logins: Logins,
     pub lists_per_s: u64,
     /// Access nodes in each zone.
     pub nodes_per_zone: u64,
@@ -296,6 +299,7 @@ fn propose_paying_for(
         quota_per_s: narrow((packets_ns / packet_ns).div_ceil(ZONES_LEFT * nodes)).min(u32::MAX.into()),
         data_groups,
         settlers_per_zone: settlers_per_zone(data_groups),
+        logins: Logins::of(crowd.users, loads.iter().map(SlotLoad::length_ms).max().map_or(0, narrow)),
         payers: serial::payers(crowd).min(data_groups),
         following: treasuries.map(|treasuries| Following::of(loads, treasuries, settled_after_s)),
         closing_bytes: narrow(packets * CLOSING_BYTES_PER_PACKET),

@@ -44,9 +44,9 @@ pub use amend::{AmendOptions, AmendSketch, AmendSummary, amend, sketch_amendment
 pub use budget::{Batch, Budget, Split, Tier};
 pub use build::{BuildOptions, BuildSummary, LANGUAGE_FILE, Watch, build};
 pub use capacity::{
-    Costs, Crowd, DEFAULT_PARTITIONS, FULL_ENTRY_MESSAGES, Following, GROUPS_MAX, LaterCosts,
+    Costs, Crowd, DEFAULT_PARTITIONS, FULL_ENTRY_MESSAGES, Following, GROUPS_MAX, LaterCosts, Logins,
     PARTITION_MESSAGES_MAX, PAYER_ORDERS_PER_S, Proposal, SETTLER_OPENINGS, SlotProposal, TICKS_PER_S,
-    TREASURIES_MAX, settlers_per_zone,
+    TREASURIES_MAX, WECHAT_LOGINS_PER_MINUTE, settlers_per_zone,
 };
 pub use error::{BuildError, CheckError, PlanError, VerifyError};
 pub use inputs::{CheckSummary, PageRow, Plan, check, load, load_changed, parse};

@@ -1,4 +1,4 @@
-//! Reads the logo and the banner that a script names.
+//! Reads the brand's pictures that a script names.
 //!
 //! Invariant: the script inside a build directory gets the pictures of that build's manifest. So an amendment that
 //! keeps the script needs no other file.
@@ -13,25 +13,26 @@ use ticket::sign::VerifyingKey;
 use world::disk::Disk;
 
 use crate::error::{PlanError, PlanErrors};
-use crate::script::{PictureFile, Script};
+use crate::script::Script;
 
 /// Puts the pictures into the campaign of the script that was read from `path`, and has this text.
 pub(crate) fn load(disk: &dyn Disk, path: &Path, text: &[u8], script: &mut Script) -> Result<(), PlanErrors> {
     let Some(campaign) = &mut script.campaign else { return Ok(()) };
     let folder = path.parent().unwrap_or(Path::new(""));
     if let Some(signed) = signed_brand(disk, folder, Digest::of(text)) {
-        campaign.brand.logo = signed.logo;
-        campaign.brand.banner = signed.banner;
+        for (kind, picture) in signed.pictures() {
+            *campaign.brand.picture_mut(kind) = Some(picture.clone());
+        }
         return Ok(());
     }
     let script_name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut findings = Vec::new();
-    let mut load = |file: &PictureFile| {
-        let picture = read(disk, &folder.join(&file.path), &script_name, file.line);
-        picture.map_err(|finding| findings.push(*finding)).ok()
-    };
-    campaign.brand.logo = script.references.logo.as_ref().and_then(&mut load);
-    campaign.brand.banner = script.references.banner.as_ref().and_then(&mut load);
+    for (kind, file) in &script.references.pictures {
+        match read(disk, &folder.join(&file.path), &script_name, file.line) {
+            Ok(picture) => *campaign.brand.picture_mut(*kind) = Some(picture),
+            Err(finding) => findings.push(*finding),
+        }
+    }
     PlanErrors::of(findings).map_or(Ok(()), Err)
 }
 

@@ -24,7 +24,6 @@ use ticket::user_limits::{LimitKind, PeriodLimits, UserLimits};
 use toml::de::{DeTable, DeValue};
 use world::UnixMs;
 
-pub(crate) use self::campaign::PictureFile;
 use self::campaign::References;
 use super::input_file::{InputFile, Need, TableReader};
 use super::limits::{OPEN_GRACE_MINUTES, OPEN_GRACE_MINUTES_MAX, SLOT_COUNT_MAX, TOTAL_FEN_MAX};

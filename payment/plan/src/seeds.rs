@@ -6,6 +6,7 @@
 //! Invariant: a change of inputs, scheme, placement or seed changes the build id, the keys and the random
 //! streams, so no nonce is ever used for two different records.
 
+use ticket::campaign::Brand;
 use ticket::edition::AmendmentId;
 use ticket::id::BuildId;
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
@@ -43,7 +44,7 @@ impl Seeds {
             hasher.update(&(part.len() as u64).to_be_bytes()).update(part);
         }
         let brand = plan.script.campaign.iter().map(|campaign| &campaign.brand);
-        for picture in brand.flat_map(|brand| [&brand.logo, &brand.banner]).flatten() {
+        for (_, picture) in brand.flat_map(Brand::pictures) {
             hasher.update(&picture.digest().0);
         }
         let mut root = [0u8; 64];

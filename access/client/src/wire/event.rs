@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use ticket::money::Fen;
 use world::UnixMs;
 
 use super::{read_date, write_date};
 
-/// The public description of the active event. Without an event, only `login_url` can be set.
+/// The public description of the active event. Without an event, only the addresses can be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicEvent {
     pub state: PublicState,
@@ -23,7 +24,13 @@ pub struct PublicEvent {
     /// The address to which users without a session are sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_url: Option<String>,
+    /// The address that signs `wx.config`, if the page uses WeChat's JS-SDK.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wx_config_url: Option<String>,
     pub brand: PublicBrand,
+    /// `None` unless the organiser publishes terms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prizes: Option<PublicPrizes>,
     /// The timetable in force, in order, without slots that were skipped.
     pub slots: Vec<PublicSlot>,
     pub limits: PublicLimits,
@@ -51,11 +58,37 @@ pub struct PublicBrand {
     pub logo_url: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub banner_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub background_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub packet_url: Option<String>,
+    /// The picture for the preview of a link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share_url: Option<String>,
     /// Those of `background`, `packet` and `accent` that are set, as `#rrggbb`.
     pub colours: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<String>,
     pub links: Vec<SponsorLink>,
+    /// `rain`, or `None` for shaking.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub game: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub footer: Option<String>,
+    /// Those of the texts `button`, `win`, `miss` and `end` that the brand replaces.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub words: BTreeMap<String, String>,
+}
+
+/// The planned packets, as the terms state them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublicPrizes {
+    pub count: u64,
+    pub total_fen: Fen,
+    /// The most that one packet can hold.
+    pub top_fen: Fen,
 }
 
 /// The address to which a sponsor's packets and pages lead.

@@ -1,6 +1,6 @@
 // The page on which people shake and open. It calls the edge that it came from, through hongbao.js.
 //
-// The edge serves this module and its imports as one file (page.rs), so their top-level names must differ. They run
+// The edge serves this module and its imports as one file (assets.rs), so their top-level names must differ. They run
 // from Safari 13 and Chrome 70 on, which deploy/setup/lint/browsers.js checks.
 
 import { Refusal } from '../../../js/hongbao.js';
@@ -247,8 +247,7 @@ function onTap() {
 
 /** Shakes for a tap on a falling packet. Returns false if it is too early: such a tap is dropped, and not queued. */
 function onCatch() {
-  const { shakenAt: answeredAt, intervalMs } = /** @type {typeof client & { shakenAt: number, intervalMs: number }} */ (client);
-  if (isBusy('shake') || Math.abs(Date.now() - answeredAt) < intervalMs) return false;
+  if (isBusy('shake') || client.restMs() > 0) return false;
   shake();
   return true;
 }

@@ -3,7 +3,7 @@
 // Invariant: the preview makes no request and stores nothing, so it runs in a sandbox.
 
 const SAMPLE_FEN = 88;
-const SAMPLE_CODE = '7K3M9-QXD2T-04HBA';
+const SAMPLE_CODE = '7GNFD-88X6T-895M6';
 
 /** @type {{ event: import('../../../js/hongbao.js').PublicEvent, sponsors: string[] }} */
 const { event, sponsors } = JSON.parse(String(/** @type {HTMLElement} */ (document.getElementById('plan')).textContent));

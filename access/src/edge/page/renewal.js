@@ -15,8 +15,6 @@ const RENEWAL_CHECK_EVERY_MS = 1000;
 const RENEWAL_LEAD_MIN_MS = 120000;
 /** A page that was hidden or in use at its moment catches up, until this long before the round. */
 const OVERDUE_LEAD_MIN_MS = 20000;
-/** A shorter window would not spread a crowd. */
-const RENEWAL_WINDOW_MIN_MS = 60000;
 /** Pause after the login service or the network was found to be down. */
 const RENEWAL_PAUSE_MS = 30000;
 
@@ -33,9 +31,8 @@ let renewalPlan = {};
 export function renewalMoment(token, round, now, random) {
   const lifetime = token.end - token.start;
   const length = round.end - round.start;
-  const canLastRound = lifetime - length >= RENEWAL_LEAD_MIN_MS + RENEWAL_WINDOW_MIN_MS;
-  // A token that cannot last through the round is at least kept from ending near its start.
-  const neededUntil = canLastRound ? round.end : round.start + Math.min(length, lifetime / 2);
+  // Lasting through a long round would leave too short a window to spread a crowd. `plan capacity` assumes this rule.
+  const neededUntil = round.start + Math.min(length, lifetime / 2);
   if (token.end >= neededUntil) return undefined;
   const earliest = Math.max(now, neededUntil - lifetime);
   const latest = round.start - RENEWAL_LEAD_MIN_MS;

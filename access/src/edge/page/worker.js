@@ -3,19 +3,30 @@
 //
 // The network comes first: the page has to fit the node that it calls.
 
-const FILES = ['./', 'page.css', 'notices.js', 'page.js'].map((file) => new URL(file, location).pathname);
+// The edge adds each file's version, so that the browser's cache answers what the page has just loaded.
+const ADDRESSES = ['./', 'page.css', 'notices.js', 'page.js'].map((file) => new URL(file, location));
+const FILES = ADDRESSES.map((address) => address.pathname);
+
+async function install() {
+  const cache = await caches.open('page');
+  for (const address of ADDRESSES) {
+    const answer = await fetch(address);
+    if (!answer.ok) throw new Error(`${address} was answered with ${answer.status}`);
+    await cache.put(address.pathname, answer);
+  }
+}
 
 async function serve(request, path) {
   const answer = await fetch(request).catch(() => Response.error());
   try {
     const cache = await caches.open('page');
-    if (!answer.ok && answer.type !== 'opaqueredirect') return (await cache.match(path)) || answer;
+    if (!answer.ok && answer.type !== 'opaqueredirect') return (await cache.match(path, { ignoreVary: true })) || answer;
     if (answer.ok) await cache.put(path, answer.clone());
   } catch {} // Storage is full or switched off.
   return answer;
 }
 
-addEventListener('install', (event) => event.waitUntil(caches.open('page').then((cache) => cache.addAll(FILES))));
+addEventListener('install', (event) => event.waitUntil(install()));
 
 addEventListener('fetch', (event) => {
   const path = new URL(event.request.url).pathname;

@@ -2,9 +2,10 @@
 
 use access_client::Client;
 use access_client::wire::PublicState;
-use ticket::campaign::{Campaign, Picture};
+use ticket::campaign::{Campaign, Game, Phrase, Picture, Prize};
 use ticket::control::{EVENT_KEY, EventState};
-use ticket::manifest::MANIFEST_FORMAT_CAMPAIGN;
+use ticket::manifest::MANIFEST_FORMAT_EXTENDED_BRAND;
+use ticket::money::Fen;
 
 use super::client::Direct;
 use super::*;
@@ -13,17 +14,22 @@ const LOGO: &[u8] = b"<svg/>";
 const TITLE: &str = "灯会 </script><!--";
 
 /// Returns a scene whose node has loaded a plan with a brand and terms.
-async fn branded() -> Scene {
+pub(super) async fn branded() -> Scene {
+    branded_with(|_| {}).await
+}
+
+async fn branded_with(change: impl FnOnce(&mut Campaign)) -> Scene {
     let mut campaign = Campaign { name: "Lantern Night".to_owned(), ..Campaign::default() };
     campaign.brand.title = TITLE.to_owned();
     campaign.brand.logo = Picture::new(LOGO.to_vec());
     campaign.brand.colours.packet = Some("#aa0000".to_owned());
     campaign.brand.links.insert(1, "https://acme.example/".to_owned());
     campaign.terms.organiser = "Lantern Mart".to_owned();
+    change(&mut campaign);
     let mut scene = Scene::new(|_| {}).await;
     remove_event(&scene).await;
     let roster = &mut scene.deployment.roster;
-    roster.format = MANIFEST_FORMAT_CAMPAIGN;
+    roster.format = MANIFEST_FORMAT_EXTENDED_BRAND;
     roster.claims_per_user_max = 3;
     roster.campaign = Some(campaign);
     scene.deployment.publish();
@@ -68,7 +74,48 @@ async fn anybody_reads_brand_timetable_limits_and_terms() {
     assert_eq!(event["slots"][0], first);
     assert_eq!(event["limits"], json!({ "event": 3 }));
     assert_eq!(event["terms"]["zh"][0], json!({ "heading": "主办方", "lines": ["Lantern Mart"] }));
-    assert!(event["terms"]["en"].to_string().contains("2026-02-16 20:00"), "{event}");
+    assert!(event["terms"]["en"].to_string().contains("16 Feb 2026, 20:00"), "{event}");
+}
+
+const SHARE_PICTURE: &[u8] = b"\x89PNG";
+
+fn extend(campaign: &mut Campaign) {
+    campaign.brand.game = Game::Rain;
+    campaign.brand.description = "\"><b>Tonight".to_owned();
+    campaign.brand.words.insert(Phrase::Win, "Yours!".to_owned());
+    campaign.brand.share_picture = Picture::new(SHARE_PICTURE.to_vec());
+    let prize = |max, count, amount| Prize {
+        min_fen: Fen::new(1),
+        max_fen: Fen::new(max),
+        count,
+        amount_fen: Fen::new(amount),
+    };
+    campaign.prizes = vec![prize(888, 2, 1_000), prize(50, 10, 300)];
+}
+
+#[tokio::test]
+async fn the_description_tells_the_game_the_words_and_the_prizes() {
+    let event = described(&branded_with(extend).await).await;
+    assert_eq!(event["brand"]["game"], "rain");
+    assert_eq!(event["brand"]["words"], json!({ "win": "Yours!" }));
+    assert_eq!(event["prizes"], json!({ "count": 12, "total_fen": 1_300, "top_fen": 888 }));
+    assert!(event["terms"]["zh"].to_string().contains("点击落下的红包"), "{event}");
+}
+
+#[tokio::test]
+async fn a_link_has_a_preview_without_any_script() {
+    let scene = branded_with(extend).await;
+    let (_, _, page) = ask(&scene.router, ("GET", "/?channel=a"), &[("host", "packets.example")], b"").await;
+    let page = String::from_utf8(page).expect("text");
+    let picture = format!("/v1/event/share?v={}", Digest::of(SHARE_PICTURE));
+    for tag in [
+        "<title>灯会 &#60;/script&#62;&#60;!--</title>",
+        r#"<meta property="og:description" content="&#34;&#62;&#60;b&#62;Tonight">"#,
+        &format!(r#"<meta property="og:image" content="https://packets.example{picture}">"#),
+    ] {
+        assert!(page.contains(tag), "{tag} is not in {page}");
+    }
+    assert_eq!(ask(&scene.router, ("GET", picture.as_str()), &[], b"").await.2, SHARE_PICTURE);
 }
 
 #[tokio::test]

@@ -17,7 +17,9 @@ async fn a_user_lists_packets_page_by_page() {
     });
     let page = (StatusCode::OK, json!({ "packets": [packet], "more": true }));
     assert_eq!(list("/v1/packets?after=5a5a5a5a-0-000000000000").await, page);
-    let first = (StatusCode::OK, json!({ "packets": page.1["packets"], "more": false }));
+    let code = ticket::support_code::SupportCode(UserId(USER)).to_string();
+    let first =
+        (StatusCode::OK, json!({ "packets": page.1["packets"], "more": false, "support_code": code }));
     assert_eq!(list("/v1/packets?after=").await, first);
     check_refused(list("/v1/packets?after=7").await, 400, "bad_request");
 }
@@ -79,6 +81,51 @@ async fn the_page_is_asked_for_once_and_runs_nothing_but_its_own_files() {
         assert!(path == "/page.js" || addresses == 0, "{path} loads from elsewhere");
         let (status, _, text) = get(path, headers[header::ETAG].to_str().expect("text")).await;
         assert_eq!((status, &*text), (StatusCode::NOT_MODIFIED, ""));
+    }
+}
+
+#[tokio::test]
+async fn scripts_and_styles_are_compressed_and_kept_only_under_their_own_digest() {
+    let scene = Scene::new(|_| {}).await;
+    let get = async |path: &str, encodings: &str| {
+        ask(&scene.router, ("GET", path), &[("accept-encoding", encodings)], b"").await
+    };
+    let page = String::from_utf8(get("/", "").await.2).expect("text");
+    let addresses: Vec<&str> = page.split('"').filter(|word| word.contains("?v=")).collect();
+    assert_eq!(addresses.len(), 3, "{page}");
+    for address in addresses {
+        let (_, headers, gzipped) = get(&format!("/{address}"), "br, GZIP;q=0.5").await;
+        assert_eq!(headers[header::CACHE_CONTROL], CACHE_FOR_GOOD);
+        assert_eq!(headers[header::CONTENT_ENCODING], "gzip");
+        assert_eq!(headers[header::VARY], "accept-encoding");
+        let text = std::io::read_to_string(flate2::read::GzDecoder::new(&*gzipped)).expect("gzip");
+
+        let (_, headers, plain) = get(&format!("/{address}0"), "gzip;q=0").await;
+        assert_eq!(headers[header::CACHE_CONTROL], "no-cache");
+        assert!(text.as_bytes() == plain, "{address}");
+    }
+}
+
+#[tokio::test]
+async fn the_policy_admits_wechat_only_on_a_cluster_with_a_signer() {
+    let scene = Scene::new(|_| {}).await;
+    let directives = async |call| {
+        let (_, headers, _) = ask(&scene.router, call, &[], b"").await;
+        let policy = headers[header::CONTENT_SECURITY_POLICY].to_str().expect("text");
+        policy.split("; ").map(str::to_owned).collect::<BTreeSet<String>>()
+    };
+    let without = directives(("GET", "/")).await;
+    let mut sessions = SessionRecord::new("own", scene.session.verifying_key());
+    sessions.set_wx_config_url(Some("https://login.example/wx-config".to_owned())).expect("an address");
+    scene.deployment.kv.put(SESSIONS_KEY.as_bytes(), &encode(&sessions)).await.expect("put");
+    eventually("the node has read it", || scene.edge.node.sessions().as_deref() == Some(&sessions)).await;
+    let added = [
+        "connect-src 'self' https://login.example/wx-config",
+        "frame-src 'self' weixin:",
+        "script-src 'self' https://res.wx.qq.com/open/js/jweixin-1.6.0.js",
+    ];
+    for call in [("GET", "/"), ("POST", "/enter")] {
+        assert_eq!(Vec::from_iter(directives(call).await.difference(&without)), added);
     }
 }
 

@@ -179,7 +179,7 @@ fn check_signed_text(text: &str, words: &str) {
 #[test]
 fn signed_nonsense_is_refused_by_what_is_wrong_with_it() {
     check_signed_text("{", "it cannot be read");
-    check_signed_text(r#"{"format":6,"new":1}"#, "its format is 6");
+    check_signed_text(r#"{"format":7,"new":1}"#, "its format is 7");
     check_signed_text(r#"{"format":1}"#, "it cannot be read: missing field");
     let good = String::from_utf8(encode(&manifest())).expect("JSON");
     let unknown = good.replacen("{", "{\"surprise\":1,", 1);
@@ -276,6 +276,35 @@ fn the_format_of_a_campaign_is_frozen() {
     let campaign = load::<Roster>(&path).unwrap().campaign.unwrap();
     assert_eq!(serde_json::to_string(&campaign).unwrap(), CAMPAIGN);
     assert_eq!(campaign.brand.logo.unwrap().bytes, b"<svg/>");
+}
+
+/// The brand of a manifest of format 6.
+const EXTENDED_BRAND: &str = concat!(
+    r#"{"title":"","logo":null,"banner":null,"colours":{"background":null,"packet":null,"accent":null},"#,
+    r#""rules":"","links":{},"game":"rain","description":"D","footer":"F","#,
+    r#""words":{"button":"B","win":"W","miss":"M","end":"E"},"#,
+    r#""background_picture":"data:image/svg+xml;base64,PHN2Zy8+","#,
+    r#""packet_picture":"data:image/svg+xml;base64,PHN2Zy8+","share_picture":"data:image/svg+xml;base64,PHN2Zy8+"}"#,
+);
+
+#[test]
+fn the_format_of_an_extended_brand_is_frozen() {
+    let manifest = with_campaign(&format!(r#"{{"brand":{EXTENDED_BRAND}}}"#));
+    let (_dir, path) = published(&Manifest { format: 6, ..manifest }.roster());
+    let campaign = load::<Roster>(&path).unwrap().campaign.unwrap();
+    assert_eq!(serde_json::to_string(&campaign.brand).unwrap(), EXTENDED_BRAND);
+}
+
+#[test]
+fn each_extension_of_a_brand_needs_format_6() {
+    let all: BTreeMap<String, serde_json::Value> = serde_json::from_str(EXTENDED_BRAND).unwrap();
+    for key in
+        ["game", "description", "footer", "words", "background_picture", "packet_picture", "share_picture"]
+    {
+        let manifest = with_campaign(&serde_json::json!({ "brand": { key: all[key] } }).to_string());
+        assert_eq!(manifest.oldest_format(), 6, "{key}");
+        assert!(manifest.roster().validate().unwrap_err().contains("cannot hold this brand"), "{key}");
+    }
 }
 
 #[test]

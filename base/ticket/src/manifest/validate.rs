@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    FileEntry, MANIFEST_FORMAT_AMENDED, MANIFEST_FORMAT_CAMPAIGN, Manifest, Roster, Signed, SlotEntry,
-    format_for,
+    FileEntry, MANIFEST_FORMAT_AMENDED, MANIFEST_FORMAT_CAMPAIGN, MANIFEST_FORMAT_EXTENDED_BRAND, Manifest,
+    Roster, Signed, SlotEntry, format_for,
 };
 use crate::amendment::{AMENDMENTS_MAX, Packets};
 use crate::campaign::Campaign;
@@ -209,6 +209,8 @@ fn validate_slots(slots: &[SlotEntry], is_amended: bool) -> Result<(), String> {
 fn validate_campaign(format: u32, campaign: Option<&Campaign>) -> Result<(), String> {
     let Some(campaign) = campaign else { return Ok(()) };
     ensure!(format >= MANIFEST_FORMAT_CAMPAIGN, "format {format} cannot hold a campaign");
+    let fits = format >= MANIFEST_FORMAT_EXTENDED_BRAND || !campaign.brand.is_extended();
+    ensure!(fits, "format {format} cannot hold this brand");
     campaign.validate()
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `cluster init` and `doctor` show the same sentences.
 
+use payment::payout::settings::Backend;
 use serde::Serialize;
 
 use crate::config::Cluster;
@@ -11,6 +12,7 @@ use crate::config::Cluster;
 pub enum Omission {
     BackEnd,
     Login,
+    WxConfig,
     PhonesCertificate,
     Office,
     BackupStore,
@@ -23,6 +25,8 @@ pub enum Omission {
 #[derive(Clone, Copy, Debug)]
 pub struct Provided {
     pub has_login: bool,
+    /// True if the page sends users to a login, and nothing signs its `wx.config`.
+    pub has_unsigned_page: bool,
     /// True if the nodes have a certificate for phones of their own.
     pub has_edge_certificate: bool,
     pub has_treasury: bool,
@@ -37,9 +41,12 @@ impl Omission {
         let has_balancers = cluster.balancers().next().is_some();
         // Without a treasury, or without any office, that is the omission to name.
         let could_serve = provided.has_treasury && cluster.office.is_some();
+        let pays_through_wechat =
+            cluster.payout.as_ref().is_some_and(|payout| payout.backend == Backend::Wechat);
         let parts = [
             (Omission::BackEnd, cluster.payout.is_some()),
             (Omission::Login, provided.has_login),
+            (Omission::WxConfig, !(pays_through_wechat && provided.has_unsigned_page)),
             (Omission::PhonesCertificate, has_balancers || has_proxies || provided.has_edge_certificate),
             (Omission::Office, cluster.office.is_some()),
             (Omission::BackupStore, cluster.backup.is_some()),
@@ -58,6 +65,10 @@ impl Omission {
             }
             Omission::Login => {
                 "no login service, so only test users can win: connect one (docs/apps/login.md)"
+            }
+            Omission::WxConfig => {
+                "nothing signs the page's wx.config, so WeChat may let nobody withdraw: set the login address with \
+                 --wx-config-url (docs/apps/wechat.md)"
             }
             Omission::PhonesCertificate => {
                 "no certificate that phones trust: put a balancer in front (docs/operating/balancers.md)"
@@ -94,8 +105,13 @@ mod tests {
             backup: has_treasury.then(|| Backup::at("file:///mnt/gala")),
             ..file(&["a1", "b1", "c1"])
         };
-        let provided =
-            Provided { has_login: true, has_edge_certificate: true, has_treasury, has_treasurers: true };
+        let provided = Provided {
+            has_login: true,
+            has_unsigned_page: false,
+            has_edge_certificate: true,
+            has_treasury,
+            has_treasurers: true,
+        };
         Omission::all(&cluster, provided).contains(&Omission::TreasuryOffice)
     }
 

@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use ticket::control::{EventRecord, decode};
 use ticket::id::{BuildId, FileNo, PacketId, UserId};
 use ticket::manifest::{Manifest, Roster};
+use ticket::support_code::SupportCode;
 use ticket::user::{Login, User};
 use world::NodeId;
 use world::subject::NodeRole;
@@ -89,6 +90,15 @@ impl Opens {
     pub fn counts(&self) -> Vec<Count> {
         self.counts.iter().map(|it| Count { scope: it.scope.clone().into(), count: it.count }).collect()
     }
+}
+
+/// Returns the id of the user with this number, if that user has opened a packet of the build. Only openings hold
+/// names, and the queue finds them by the number.
+pub async fn login(kv: &dyn Kv, queue: &QueueClient, build: BuildId, user: UserId) -> Result<Option<Login>> {
+    let known = queue.trace(route_of(build.tag(), user)).await?;
+    let (opens, _) = trace_user(kv, user, &known.messages).await?;
+    let mut owners = opens.iter().map(|open| open.row.owner());
+    Ok(owners.find(|owner| owner.id == user).map(|owner| owner.login()))
 }
 
 /// Reads each sponsor's totals. `Refused` if the books are inconsistent.
@@ -154,6 +164,19 @@ impl<'a> Support<'a> {
         let direct = Opens::read(&self.kv, &self.queue, build, user).await;
         let id = in_path(&user.login());
         self.or_through_node(direct, &format!("/v1/builds/{build}/opens/{id}")).await
+    }
+
+    /// Returns the user whose support code this text is; `None` if it is no code, or if that user has opened nothing.
+    pub async fn user_with_code(&self, text: &str) -> Result<Option<Login>> {
+        let Some(SupportCode(user)) = SupportCode::parse(text) else { return Ok(None) };
+        for build in self.builds().await? {
+            let direct = login(&self.kv, &self.queue, build, user).await;
+            let found = self.or_through_node(direct, &format!("/v1/builds/{build}/logins/{user}")).await?;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns a build's mandate with a user's purse; `None` if its payouts have not begun.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use access::traffic::{self, Counts};
 use admin::api::history::EventDetails;
 use admin::error::{Context, ErrorKind, Result};
 use serde::Deserialize;
@@ -23,6 +24,14 @@ struct Audience {
     pages: Vec<Page>,
     participants: Option<Participants>,
     opened: Option<Opened>,
+    /// Absent from nodes of version 0.3.0.
+    traffic: Option<Traffic>,
+}
+
+#[derive(Deserialize)]
+struct Traffic {
+    cells: Vec<traffic::Cell>,
+    clicks: Vec<traffic::SponsorClicks>,
 }
 
 #[derive(Deserialize)]
@@ -134,5 +143,45 @@ fn rows<'a>(event: &'a EventDetails, audience: &'a Audience, language: Language)
             Some(Cell::Number(*shown)),
         );
     }
+    rows.extend(audience.traffic.iter().flat_map(|traffic| channel_rows(traffic, language)));
+    rows
+}
+
+/// Lists the sums of each channel, and the clicks of each sponsor.
+fn channel_rows(traffic: &Traffic, language: Language) -> Vec<Row<'_>> {
+    let mut channels: BTreeMap<Option<&str>, Counts> = BTreeMap::new();
+    for cell in &traffic.cells {
+        channels.entry(cell.channel.as_deref()).or_default().add(cell.counts);
+    }
+    let mut sponsors: BTreeMap<&str, u64> = BTreeMap::new();
+    for entry in &traffic.clicks {
+        let sum = sponsors.entry(&entry.sponsor).or_default();
+        *sum = sum.saturating_add(entry.clicks);
+    }
+    let clicks = language.pick("clicks on sponsors' links", "赞助商链接点击");
+    let mut rows = Vec::new();
+    for (channel, counts) in channels {
+        let subject = language.pick("channel", "渠道");
+        let name = match channel {
+            Some("") => language.pick("(no channel)", "（无渠道）"),
+            Some(name) => name,
+            None => language.pick("(all others)", "（其他渠道）"),
+        };
+        let figures = [
+            (language.pick("visits", "访问次数"), Cell::Number(counts.visits)),
+            (language.pick("winners", "中奖人数"), Cell::Number(counts.winners)),
+            (language.pick("opened packets", "已拆红包（个）"), Cell::Number(counts.packets)),
+            (language.pick("opened, in yuan", "已拆金额（元）"), Cell::Yuan(counts.fen)),
+            (clicks, Cell::Number(counts.clicks)),
+        ];
+        rows.extend(figures.map(|(measure, value)| Row { subject, name, measure, value }));
+    }
+    let subject = language.pick("sponsor", "赞助商");
+    rows.extend(sponsors.into_iter().map(|(name, sum)| Row {
+        subject,
+        name,
+        measure: clicks,
+        value: Cell::Number(sum),
+    }));
     rows
 }

@@ -54,6 +54,10 @@ pub(super) enum SessionCommand {
     LoginUrl {
         /// Address of your login page (https://, or http:// on loopback); `none` removes it
         url: String,
+        /// Address that signs `wx.config`, for withdrawals and sharing inside WeChat. Without it, the page does not
+        /// load WeChat's JS-SDK
+        #[arg(long, value_name = "URL")]
+        wx_config_url: Option<String>,
         #[command(flatten)]
         operation: Operation,
     },
@@ -131,17 +135,8 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
             show(&connected, &report, &[], format)
         }
         SessionCommand::Check { token, target } => check::run(&token, &target, format).await,
-        SessionCommand::LoginUrl { url, operation } => {
-            let url = Some(url).filter(|url| url != "none");
-            let destination = url.as_deref().unwrap_or("no login page");
-            let question = format!("users without a session will be sent to {destination}");
-            let connected = operation.connect()?;
-            let request = SessionsRequest::SetLoginUrl { url };
-            if operation.dry_run {
-                return try_change(&connected, &question, &request, format).await;
-            }
-            let report = change(&connected, operation.yes, (&question, "set"), &request).await?;
-            show(&connected, &report, &[], format)
+        SessionCommand::LoginUrl { url, wx_config_url, operation } => {
+            set_login_url(Some(url).filter(|url| url != "none"), wx_config_url, &operation, format).await
         }
         SessionCommand::Revoke { users, tokens, operation } => {
             let named = users.iter().map(|login| format!("user {}", admin::money::users::shown(*login)));
@@ -163,6 +158,33 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
             show(&connected, &report, &[], format)
         }
     }
+}
+
+async fn set_login_url(
+    url: Option<String>,
+    wx_config_url: Option<String>,
+    operation: &Operation,
+    format: Format,
+) -> Result<()> {
+    let connected = operation.connect()?;
+    let before: SessionsReport = connected.get("/v1/sessions").await?;
+    let destination = url.as_deref().unwrap_or("no login page");
+    let mut question = format!("users without a session will be sent to {destination}");
+    if let Some(signer) = &wx_config_url {
+        question += &format!(", and inside WeChat the page will load its JS-SDK, signed by {signer}");
+    } else if let Some(signer) = &before.record.wx_config_url {
+        eprintln!(
+            "hongbao: warning: the page will stop calling wx.config, which WeChat Pay's withdrawals need; to keep it, \
+             add --wx-config-url {}",
+            printable(signer)
+        );
+    }
+    let request = SessionsRequest::SetLoginUrl { url, wx_config_url };
+    if operation.dry_run {
+        return try_change(&connected, &question, &request, format).await;
+    }
+    let report = change(&connected, operation.yes, (&question, "set"), &request).await?;
+    show(&connected, &report, &[], format)
 }
 
 async fn current(connected: &Connected) -> Result<SessionsReport> {
@@ -232,6 +254,9 @@ fn show(connected: &Connected, report: &SessionsReport, views: &[NodeView], form
         }
         if let Some(url) = &record.login_url {
             text = format!("{text}\nlogin address: {}", printable(url));
+        }
+        if let Some(url) = &record.wx_config_url {
+            text = format!("{text}\nwx.config is signed by: {}", printable(url));
         }
         let name = &connected.cluster.name;
         let users = record.users.len();

@@ -40,7 +40,8 @@ const SCRIPT: &str = concat!(
     include_str!("../../../events/party/brand.toml")
 );
 /// The files that the brand names, with their contents.
-const BRAND_FILES: [(&str, &str); 2] = [
+const BRAND_FILES: [(&str, &str); 3] = [
+    ("background.svg", include_str!("../../../events/party/background.svg")),
     ("logo.svg", include_str!("../../../events/party/logo.svg")),
     ("banner.svg", include_str!("../../../events/party/banner.svg")),
 ];

@@ -1,4 +1,4 @@
-//! Counts an event's participants and winners, and its packets by slot and sponsor.
+//! Counts an event's participants and winners, its packets by slot and sponsor, and its traffic by channel.
 //!
 //! Winners come from the rows, which are costly to read. So all readers share one count, which is renewed only
 //! while somebody asks.
@@ -28,6 +28,7 @@ use world::{Clock, NodeId, UnixMs};
 
 use crate::context::AdminContext;
 use crate::event::record::exposures;
+use crate::event::traffic::{self, TrafficReport};
 
 /// Packets beyond which an event is large, and its winners are estimated.
 const SMALL_PACKETS_MAX: u64 = 1_000_000;
@@ -41,8 +42,9 @@ pub(crate) struct Audience {
     /// Packets that the plan has for each slot.
     planned: BTreeMap<SlotNo, u64>,
     pages: Vec<PageFigures>,
-    /// Absent until the first count has ended, like `opened`.
+    /// Absent until the first count has ended, like `opened` and `traffic`.
     participants: Option<Participants>,
+    traffic: Option<TrafficReport>,
     opened: Option<Opened>,
 }
 
@@ -71,6 +73,7 @@ fn try_add(tally: &mut Tally, amount: Fen) -> Option<()> {
 #[derive(Clone, Default)]
 struct Counted {
     participants: Option<Participants>,
+    traffic: Option<TrafficReport>,
     opened: Option<Opened>,
     /// Uptime from which the next count may start.
     due_at: Duration,
@@ -109,8 +112,8 @@ impl Audiences {
             // A longer count goes on, and a later reader gets it.
             let _ = tokio::time::timeout(COUNTED_WITHIN, counting).await;
         }
-        let Counted { participants, opened, .. } = self.last(build);
-        Ok(Audience { planned, pages, participants, opened })
+        let Counted { participants, traffic, opened, .. } = self.last(build);
+        Ok(Audience { planned, pages, participants, traffic, opened })
     }
 
     fn last(&self, build: BuildId) -> Counted {
@@ -131,19 +134,24 @@ impl Audiences {
             }
         }
         let pause = admin.clock.uptime().saturating_sub(started) * PAUSE_FACTOR;
-        counted.participants = Some(participants(reader, roster.build).await);
+        let nodes: Vec<Node> =
+            reader.cluster.nodes.iter().filter(|node| node.plays(NodeRole::Access)).cloned().collect();
+        let (participants, traffic) = tokio::join!(
+            participants(reader, &nodes, roster.build),
+            traffic::report(reader, &nodes, roster.build)
+        );
+        counted.participants = Some(participants);
+        counted.traffic = Some(traffic);
         counted.due_at = admin.clock.uptime() + pause.max(PAUSE_MIN);
         self.counted.lock().insert(roster.build, counted);
     }
 }
 
-async fn participants(reader: &Connected, build: BuildId) -> Participants {
-    let nodes: Vec<Node> =
-        reader.cluster.nodes.iter().filter(|node| node.plays(NodeRole::Access)).cloned().collect();
+async fn participants(reader: &Connected, nodes: &[Node], build: BuildId) -> Participants {
     let path = format!("/v1/builds/{build}/participants");
     let all = Sketch::default();
     let mut silent = Vec::new();
-    for (node, answer) in reader.ask_all::<String>(&nodes, &path, REPORT_WITHIN).await {
+    for (node, answer) in reader.ask_all::<String>(nodes, &path, REPORT_WITHIN).await {
         let sketch = answer.ok().and_then(|text| BASE64.decode(text.as_bytes()).ok());
         if !sketch.is_some_and(|sketch| all.merge(&sketch)) {
             silent.push(node);

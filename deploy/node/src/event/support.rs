@@ -26,6 +26,11 @@ pub(crate) async fn opens(admin: &AdminContext, build: BuildId, encoded: &str) -
     Opens::read(&*admin.kv, &queue, build, &user).await
 }
 
+pub(crate) async fn login(admin: &AdminContext, build: BuildId, user: UserId) -> Result<Option<Login>> {
+    let queue = admin.placement.directories.queue_client(&admin.cluster)?;
+    admin::money::support::login(&*admin.kv, &queue, build, user).await
+}
+
 pub(crate) async fn wins(admin: &AdminContext, build: BuildId, user: UserId) -> Result<Search> {
     let issuers = issuers(&*admin.kv, build).await?;
     admin.journals.search(build, &issuers, user).await

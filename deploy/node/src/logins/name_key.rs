@@ -23,7 +23,9 @@ use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
 use crate::files::slot_keys::Neighbours;
-use crate::peers::upgraded::{BATCHES, CAMPAIGNS, CASH, CORRECTIONS, EDITIONS, MOVES, PURSES, VIEW_SUMS};
+use crate::peers::upgraded::{
+    BATCHES, CAMPAIGNS, CASH, CORRECTIONS, EDITIONS, MOVES, PUBLIC_PAGE, PURSES, VIEW_SUMS,
+};
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -60,6 +62,7 @@ impl FirstRecords {
             CAMPAIGNS.register(&*kv, &others.connected, &others.nodes),
             BATCHES.register(&*kv, &others.connected, &others.nodes),
             CASH.register(&*kv, &others.connected, &others.nodes),
+            PUBLIC_PAGE.register(&*kv, &others.connected, &others.nodes),
             MOVES.register(&*kv, &others.connected, &others.nodes)
         );
     }
@@ -89,7 +92,7 @@ impl FirstRecords {
         let name_key = records::put(NAME_KEY, &self.name_key_record());
         let mut writes = vec![sessions, name_key];
         writes.extend(
-            [PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS, CAMPAIGNS, BATCHES, CASH]
+            [PURSES, EDITIONS, VIEW_SUMS, MOVES, CORRECTIONS, CAMPAIGNS, BATCHES, CASH, PUBLIC_PAGE]
                 .map(|feature| feature.put()),
         );
         writes.extend(self.placement.iter().map(|placement| records::put(PLACEMENT_KEY, placement)));

@@ -54,13 +54,11 @@ pub async fn unread_allowances(kv: &dyn Kv, default_allowance: Option<u32>) -> R
     )))
 }
 
-/// Names what a request would add to the record that version 0.2.0 cannot read.
-pub fn newer_feature(request: &SessionsRequest) -> Option<&'static str> {
-    match request {
-        SessionsRequest::AddIssuer { issuer, .. } if issuer.allowance_claim.is_some() => Some("allowances"),
-        SessionsRequest::SetLoginUrl { url: Some(_) } => Some("a login address"),
-        _ => None,
-    }
+fn set_login(record: &mut SessionRecord, url: Option<String>, signer: Option<String>) -> Result<(), String> {
+    url.as_deref().map_or(Ok(()), check_login_url)?;
+    record.set_login_url(url);
+    record.set_wx_config_url(signer.clone())?;
+    signer.as_deref().map_or(Ok(()), check_login_url).map_err(|error| format!("--wx-config-url: {error}"))
 }
 
 /// Returns the record as a request would leave it. `Conflict` if an added key clashes with an existing one.
@@ -73,10 +71,8 @@ pub fn after(record: &SessionRecord, request: &SessionsRequest, now: UnixMs) -> 
             validate(issuer)?;
             (ErrorKind::Conflict, next.add_issuer(id, issuer))
         }
-        SessionsRequest::SetLoginUrl { url } => {
-            let checked = url.as_deref().map_or(Ok(()), check_login_url);
-            next.set_login_url(url.clone());
-            (ErrorKind::Invalid, checked)
+        SessionsRequest::SetLoginUrl { url, wx_config_url } => {
+            (ErrorKind::Invalid, set_login(&mut next, url.clone(), wx_config_url.clone()))
         }
         SessionsRequest::Retire { id } => (ErrorKind::Refused, next.retire(id)),
         SessionsRequest::Revoke { users, tokens } => (ErrorKind::Refused, next.revoke(users, tokens, now)),
@@ -102,8 +98,10 @@ pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Resu
         let [before, after] = [&record, &next].map(|it| {
             let keys: Vec<&str> = it.names().collect();
             let login = it.login_url.as_ref().map(|url| format!("; login at {url}")).unwrap_or_default();
+            let signer =
+                it.wx_config_url.as_ref().map(|url| format!("; wx.config at {url}")).unwrap_or_default();
             format!(
-                "keys {}; {} users and tokens revoked{login}",
+                "keys {}; {} users and tokens revoked{login}{signer}",
                 keys.join(" "),
                 it.users.len() + it.tokens.len()
             )

@@ -19,6 +19,7 @@ use admin::error::{ErrorKind, Result};
 use kvsvr::api::{ControlOp, Kv};
 use serde::Serialize;
 use ticket::control::FORMAT;
+use ticket::manifest::MANIFEST_FORMAT_EXTENDED_BRAND;
 use world::NodeId;
 
 use super::node_list::NodeList;
@@ -77,6 +78,16 @@ pub(crate) const CASH: Feature = Feature {
     key: payment::payout::store::KNOWS_CASH_KEY,
     is_for_voters_only: false,
     is_known: |report| report.knows_cash,
+};
+
+/// Manifests of format 6, and records of sessions of format 4. A node that lacks this could read neither.
+pub(crate) const PUBLIC_PAGE: Feature = Feature {
+    key: "hongbao/knows-public-page",
+    is_for_voters_only: false,
+    is_known: |report| {
+        let manifest = report.program.as_ref().and_then(|program| program.formats.get("manifest"));
+        manifest.is_some_and(|format| *format >= MANIFEST_FORMAT_EXTENDED_BRAND)
+    },
 };
 
 /// Feature level 1 of the queue. Only voters must know it. But it begins by itself, and operators may take a zone

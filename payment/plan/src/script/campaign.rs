@@ -5,15 +5,21 @@
 //!
 //! Not here: reading the pictures (`pictures`), and the list of prizes (`prizes`).
 
-use ticket::campaign::{Brand, Campaign, Colours, TaxRate, Terms, is_colour, is_link};
+use std::collections::BTreeMap;
+
+use ticket::campaign::{
+    Brand, Campaign, Colours, Game, Phrase, PictureKind, TaxRate, Terms, is_colour, is_link,
+};
 use ticket::code;
 use ticket::money::Fen;
 
 use super::{Event, percent};
 use crate::input_file::{Need, TableReader};
 
-/// Maximum length of the rules, and of the conditions.
+/// Maximum length of the rules, of the footer and of the conditions.
 const PROSE_CHARACTERS_MAX: usize = 5_000;
+/// Maximum length of the text on the packet, which has one line.
+const BUTTON_CHARACTERS_MAX: usize = 12;
 
 /// A picture that the script names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,8 +32,7 @@ pub struct PictureFile {
 /// The places of a script that later checks refer to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct References {
-    pub logo: Option<PictureFile>,
-    pub banner: Option<PictureFile>,
+    pub pictures: BTreeMap<PictureKind, PictureFile>,
     /// The sponsor of each link as it was written, and its line.
     pub linked_sponsors: Vec<(String, usize)>,
     pub terms_line: usize,
@@ -48,13 +53,18 @@ pub(super) fn parse(top: &mut TableReader<'_>, event: &Event) -> (Option<Campaig
 }
 
 fn brand(mut table: TableReader<'_>, references: &mut References) -> Brand {
-    references.logo = picture_file(&mut table, "logo");
-    references.banner = picture_file(&mut table, "banner");
+    for kind in PictureKind::ALL {
+        references.pictures.extend(picture_file(&mut table, kind.key()).map(|file| (kind, file)));
+    }
     let [background, packet, accent] = ["background", "packet", "accent"].map(|key| colour(&mut table, key));
     let mut brand = Brand {
         title: table.name("title", Need::Optional).unwrap_or_default(),
         colours: Colours { background, packet, accent },
         rules: prose(&mut table, "rules"),
+        game: game(&mut table),
+        description: table.name("description", Need::Optional).unwrap_or_default(),
+        footer: prose(&mut table, "footer"),
+        words: words(&mut table),
         ..Brand::default()
     };
     let links = table.table("links", Need::Optional).map(|links| links.pairs());
@@ -70,6 +80,31 @@ fn brand(mut table: TableReader<'_>, references: &mut References) -> Brand {
     }
     table.finish();
     brand
+}
+
+fn game(table: &mut TableReader<'_>) -> Game {
+    let Some(text) = table.text("game", Need::Optional) else { return Game::default() };
+    match text.trim().to_lowercase().as_str() {
+        "shake" | "摇一摇" => Game::Shake,
+        "rain" | "红包雨" => Game::Rain,
+        _ => {
+            table.wrong("game", format!("{text:?} is not known"), "use shake or rain");
+            Game::default()
+        }
+    }
+}
+
+fn words(table: &mut TableReader<'_>) -> BTreeMap<Phrase, String> {
+    let mut words = BTreeMap::new();
+    for phrase in Phrase::ALL {
+        let key = format!("{}_text", phrase.name());
+        let Some(text) = table.name(&key, Need::Optional) else { continue };
+        if phrase == Phrase::Button && text.chars().count() > BUTTON_CHARACTERS_MAX {
+            table.wrong(&key, format!("has more than {BUTTON_CHARACTERS_MAX} characters"), "shorten it");
+        }
+        words.insert(phrase, text);
+    }
+    words
 }
 
 fn picture_file(table: &mut TableReader<'_>, key: &str) -> Option<PictureFile> {

@@ -85,7 +85,7 @@ fn the_terms_state_the_budgets_figures_in_both_languages() {
         (Language::Chinese, "红包须在本轮结束后 24 小时内拆开，逾期失效。"),
         (Language::Chinese, "青禾茶饮"),
     ] {
-        let sections = notice.sections(language, &|at| at.0.to_string());
+        let sections = notice.sections(language, &|start, end| [start.0.to_string(), end.0.to_string()]);
         assert!(
             sections.iter().flat_map(|section| &section.lines).any(|line| line == expected),
             "{expected}"

@@ -104,7 +104,8 @@ fn times_and_shares_are_the_same_however_a_spreadsheet_stores_them() {
 fn every_setting_reaches_the_script_and_text_stays_text() {
     let rules = "a \"b\" \\n\n[seal]";
     let values = format!(
-        "1|2|1|0|2小时|¥8|青禾|400-1|会员|500|0.2|摇一摇|l.png|b.png|#111111|#222222|#333333|{rules}"
+        "1|2|1|0|2小时|¥8|青禾|400-1|会员|500|0.2|摇一摇|l.png|b.png|#111111|#222222|#333333|{rules}|\
+         红包雨|简介|s.png|g.png|p.png|抢|中了|没中|再见|备案"
     );
     let edits: Vec<String> =
         (6..).zip(values.split('|')).map(|(row, value)| format!("活动!B{row}={value}")).collect();
@@ -118,6 +119,8 @@ fn every_setting_reaches_the_script_and_text_stays_text() {
     assert_eq!(plan.script.page_of(101), "card");
     let campaign = plan.script.campaign.unwrap();
     assert_eq!(campaign.brand.rules, rules);
+    assert_eq!(campaign.brand.game.name(), "rain");
+    assert!(campaign.brand.words.values().eq(["抢", "中了", "没中", "再见"]));
     assert_eq!(campaign.brand.links[&101], "https://example.com/a");
     assert_eq!(campaign.terms.tax_rate.unwrap().to_string(), "20%");
 }

@@ -96,6 +96,8 @@ one = 10, => 第一轮 = 10, | 31: not valid TOML; put a Chinese key in quotes
 [event] => [event]\ndefault_allowance = 4 | 2: is above claims_per_user, which is 3; lower it
 [event] => brand.accent = "gold"\n[event] | 1: accent "gold" is not a colour; six hex digits
 [event] => brand.rules = "\u001b"\n[event] | 1: rules holds control characters; plain text
+[event] => brand.game = "snow"\n[event] | 1: game "snow" is not known; shake or rain
+[event] => brand.button_text = "Shake your phone"\n[event] | 1: button_text has more than 12 characters; shorten
 [event] => brand.links.10 = "example.com"\n[event] | 1: sponsor 10 is not an https address; https://
 [event] => brand.links.99 = "https://example.com"\n[event] | 1: sponsor 99 has a link, but no batch; sponsor_id
 [event] => [terms]\ncontact = "x"\n[event] | 1: [terms] has no organiser; add organiser
@@ -319,6 +321,16 @@ const KEYS: &[(&str, &str, (&str, &str))] = &[
     ("[brand]", "logo", ("[brand]", "[brand]\nlogo = 'x'")),
     ("[brand]", "banner", ("[brand]", "[brand]\nbanner = 'x'")),
     ("[brand]", "rules", ("[brand]", "[brand]\nrules = 'x'")),
+    ("[brand]", "game", ("[brand]", "[brand]\ngame = 'rain'")),
+    ("[brand]", "description", ("[brand]", "[brand]\ndescription = 'x'")),
+    ("[brand]", "share_picture", ("[brand]", "[brand]\nshare_picture = 'x'")),
+    ("[brand]", "background_picture", ("[brand]", "[brand]\nbackground_picture = 'x'")),
+    ("[brand]", "packet_picture", ("[brand]", "[brand]\npacket_picture = 'x'")),
+    ("[brand]", "button_text", ("[brand]", "[brand]\nbutton_text = 'x'")),
+    ("[brand]", "win_text", ("[brand]", "[brand]\nwin_text = 'x'")),
+    ("[brand]", "miss_text", ("[brand]", "[brand]\nmiss_text = 'x'")),
+    ("[brand]", "end_text", ("[brand]", "[brand]\nend_text = 'x'")),
+    ("[brand]", "footer", ("[brand]", "[brand]\nfooter = 'x'")),
     ("[brand]", "background", ("[brand]", "[brand]\nbackground = '#000000'")),
     ("[brand]", "packet", ("[brand]", "[brand]\npacket = '#000000'")),
     ("[brand]", "accent", ("[brand]", "[brand]\naccent = '#000000'")),

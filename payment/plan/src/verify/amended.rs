@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use ticket::amendment::Packets;
+use ticket::campaign::PictureKind;
 use ticket::digest::Digest;
 use ticket::manifest::{BatchEntry, Manifest, load_signed};
 use ticket::sign::VerifyingKey;
@@ -121,8 +122,8 @@ fn check_inputs(before: &Manifest, manifest: &Manifest, plan: &Plan) -> Result<(
 pub(super) fn has_campaign(manifest: &Manifest, plan: &Plan) -> bool {
     let Some(mut found) = manifest.campaign.clone() else { return plan.script.campaign.is_none() };
     let named = &plan.script.references;
-    let has_logo = found.brand.logo.take().is_some() == named.logo.is_some();
-    let has_banner = found.brand.banner.take().is_some() == named.banner.is_some();
+    let taken = PictureKind::ALL.into_iter().filter(|kind| found.brand.picture_mut(*kind).take().is_some());
+    let has_pictures = taken.eq(named.pictures.keys().copied());
     let has_prizes = std::mem::take(&mut found.prizes) == prizes::published(manifest, &plan.budget);
-    has_logo && has_banner && has_prizes && Some(found) == plan.script.campaign
+    has_pictures && has_prizes && Some(found) == plan.script.campaign
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 use access_client::wire::{OpenedPacket, Shaken};
 use access_client::{Client, Session};
 use admin::error::Result;
+use admin::money::support::Support;
 use futures_util::future::join_all;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use ticket::id::UserId;
 use ticket::seal::Sealed;
+use ticket::support_code::SupportCode;
 use ticket::user::Login;
 use world::UnixMs;
 
@@ -67,10 +69,24 @@ impl Operator {
         let Some(visit) = self.next_visit(percent) else { return Ok(None) };
         skip_to(visit).await;
         let number = self.newest();
-        let before = self.seen(number).told.len();
+        let before = self.seen(number).told.clone();
         self.events[number].apps = self.shake_all(number).await;
-        let won = self.seen(number).told.len() - before;
-        Ok((won > 0).then(|| format!("{won} packets of event {number}")))
+        let won = self.seen(number).told.len() - before.len();
+        let winner = self.seen(number).told.keys().find(|packet| !before.contains_key(packet)).copied();
+        let Some((Login::Number(caller), _)) = winner else { return Ok(None) };
+        self.call_support(caller).await?;
+        Ok(Some(format!("{won} packets of event {number}")))
+    }
+
+    /// Lets a user who has just opened a packet read out the support code. Fails if it finds nobody, or another user.
+    async fn call_support(&self, caller: UserId) -> Result<()> {
+        let code = SupportCode(caller).to_string();
+        let found =
+            self.command(async |connected| Support::connect(connected).await?.user_with_code(&code).await);
+        match found.await? {
+            Some(login) if login == Login::Number(caller) => Ok(()),
+            other => broken(format!("the support code of user {caller} finds {other:?}")),
+        }
     }
 
     /// Lets every user win a ticket, if one is left, and not open it.

@@ -167,6 +167,7 @@ fn omissions(cluster: &Cluster) -> Vec<Omission> {
     let has_machine = cluster.install.as_ref().is_some_and(|install| !install.treasury.is_empty());
     let provided = Provided {
         has_login: first_start.login.is_some(),
+        has_unsigned_page: first_start.login_url.is_some(),
         has_edge_certificate: false,
         has_treasury: cluster.backup.is_some() && (has_machine || cluster.kubernetes().is_some()),
         has_treasurers: cluster.treasurers == 1 || first_start.invitations.len() >= FIRST_TREASURERS_MAX,

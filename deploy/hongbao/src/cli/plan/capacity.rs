@@ -8,7 +8,9 @@ use std::time::Duration;
 use admin::error::{ErrorKind, OpError, Result};
 use clap::Args;
 use lab::bench::capacity::{self, Figures};
-use plan::{BuildError, CheckSummary, Crowd, GROUPS_MAX, Proposal, SlotProposal};
+use plan::{
+    BuildError, CheckSummary, Crowd, GROUPS_MAX, Logins, Proposal, SlotProposal, WECHAT_LOGINS_PER_MINUTE,
+};
 use serde_json::json;
 use shell::output::{Format, print, table};
 use shell::planner::{built, only_scheme};
@@ -79,6 +81,7 @@ pub(super) async fn run(args: CapacityArgs, format: Format) -> Result<()> {
         let mut text = show_proposal(&proposal);
         text += &show_aftermath(&proposal);
         text.extend(too_few_shakes(&proposal));
+        text.extend(too_many_logins(proposal.logins));
         if users < users_for_all_packets {
             text += &too_few_users(users, users_for_all_packets);
         }
@@ -96,6 +99,18 @@ fn too_few_shakes(proposal: &Proposal) -> Option<String> {
              left; lengthen the slot, or make fewer packets",
             fastest.slot,
             grouped(fastest.opens_per_s)
+        )
+    })
+}
+
+fn too_many_logins(logins: Logins) -> Option<String> {
+    logins.exceeds_wechat_quota.then(|| {
+        format!(
+            "\nwarning: the crowd needs {} logins a minute before a round, and WeChat's quota is {}, enough for {} \
+             users; if they log in through WeChat, have your login service remember them (docs/apps/wechat.md)",
+            grouped(logins.per_minute),
+            grouped(WECHAT_LOGINS_PER_MINUTE),
+            grouped(logins.wechat_users_max)
         )
     })
 }

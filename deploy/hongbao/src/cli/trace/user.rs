@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::error::{ErrorKind, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::money::support::Support;
 use admin::money::user_report::{History, STATES, deleted, limits, words};
 use admin::money::users;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use shell::options::Target;
 use shell::output::{Format, columns, print};
 use ticket::money::yuan;
+use ticket::support_code::SupportCode;
 use ticket::user::Login;
 use world::text::{grouped, printable};
 
@@ -21,12 +22,14 @@ use crate::cli::user_id::find_user;
 
 const JOURNALS_LAG: &str =
     "Journals lack the wins of the last second or two, and of the last second before a node was killed.";
+const MISTYPED_CODE: &str = "; if this is a support code, a character is wrong: have it read out again";
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// Show what a user won and opened in every event, what became of it, and the limits it counts towards
     Show {
-        /// The user's id at the login service: a number or a name. Write `--` before one that begins with `-`
+        /// The user's id at the login service, or the support code that the page shows. Write `--` before an id that
+        /// begins with `-`
         id: Login,
         #[command(flatten)]
         target: Target,
@@ -46,6 +49,7 @@ pub async fn run(command: UserCommand, format: Format) -> Result<()> {
         Some(newest) => newest,
         None => report.active()?,
     };
+    let id = resolve(&support, id).await?;
     let name = users::shown(id);
     let user = find_user(&connected, id).await?;
     let mut histories = Vec::new();
@@ -76,8 +80,22 @@ pub async fn run(command: UserCommand, format: Format) -> Result<()> {
             true => format!("event {}{earlier}", newest.event),
             false => "the events that were not deleted".to_owned(),
         };
-        format!("user {name} has opened no packet in {events}\n{JOURNALS_LAG}")
+        let typo = if SupportCode::is_grouped(&name) { MISTYPED_CODE } else { "" };
+        format!("user {name} has opened no packet in {events}{typo}\n{JOURNALS_LAG}")
     })
+}
+
+/// Returns the user that an id or a support code stands for. `NotFound` for a code whose user has opened nothing.
+async fn resolve(support: &Support<'_>, id: Login) -> Result<Login> {
+    let text = id.to_string();
+    if let Some(login) = support.user_with_code(&text).await? {
+        return Ok(login);
+    }
+    if SupportCode::is_grouped(&text) && SupportCode::parse(&text).is_some() {
+        let message = format!("the support code {text} is valid, but its user has opened no packet");
+        return Err(OpError::new(ErrorKind::NotFound, message));
+    }
+    Ok(id)
 }
 
 /// Lays out the report of one event.

@@ -91,7 +91,8 @@ impl Published {
         let slots = roster.planned_windows();
         let notice = Notice::new(&campaign, &roster, &slots);
         let [zh, en] = [Language::Chinese, Language::English].map(|language| {
-            let mut sections = notice.sections(language, &|at| local_time(at, &manifest.timezone));
+            let period = |start, end| [start, end].map(|at| local_time(at, &manifest.timezone));
+            let mut sections = notice.sections(language, &period);
             sections.extend(deadline.map(|at| Section {
                 heading: language.pick("Payout deadline", "兑付截止时间").to_owned(),
                 lines: vec![local_time(at, &manifest.timezone)],
