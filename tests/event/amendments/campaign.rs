@@ -94,3 +94,28 @@ fn a_cut_in_published_prizes_needs_a_reason_that_the_approval_and_the_statements
         assert!(statement.contains(text), "{text} is not in {statement}");
     }
 }
+
+#[test]
+fn the_brand_changes_in_the_last_round_and_its_packets_stay_valid() {
+    let cluster = DevCluster::up();
+    let dir = Path::new(cluster.dir());
+    let original = build(dir, "gala", ORDER, 3, &["only"], &[]);
+    cluster.begin(&original, 600);
+    let user = cluster.user(1);
+    cluster.win_and_open("a1", "a1", &user);
+
+    let script = dir.join("gala.toml");
+    fs::write(&script, fs::read_to_string(&script).unwrap() + "[brand]\ngame = 'rain'\n").unwrap();
+    cluster
+        .types(&format!("event amend --build BUILD --script {} --yes", path(&script)), &original)
+        .expect(0);
+    for node in NODES {
+        eventually("the node tells of the rain", || {
+            let event = cluster.ask((node, "edge"), "GET /v1/event", &[], "").json().1;
+            (event["brand"]["game"] == "rain").then_some(())
+        });
+    }
+    cluster.win_and_open("b1", "c1", &user);
+    assert_eq!(cluster.json("user show 1")["packets"].as_array().map(Vec::len), Some(2));
+    tests::payouts::close_and_release(&cluster, &original);
+}

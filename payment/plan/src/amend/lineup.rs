@@ -88,10 +88,10 @@ impl Lineup {
             slots.push(SlotEntry { slot: no, id: slot.id.clone(), start_ms, end_ms, count: 0, curve: [] });
         }
         let open: Vec<SlotNo> = numbers.iter().flatten().copied().collect();
-        if open.is_empty() && progress.open.is_empty() {
+        if open.is_empty() && progress.open.is_empty() && !changes_only_the_page(base, plan, scheme) {
             let hint = "add a slot to the script, or use `hongbao sponsor stop` for the running one";
             return Err(BuildError::Amend(format!(
-                "every slot has begun, so nothing can be amended: {hint}"
+                "every slot has begun, so only the brand can be amended: {hint}"
             )));
         }
 
@@ -122,6 +122,14 @@ impl Lineup {
         let before = self.old_weights.of(kind, slot) * self.weights.sum(kind).max(1);
         now.cmp(&before)
     }
+}
+
+/// Returns true if the inputs have another brand, and the same budget and scheme. That needs no slot to put money in.
+fn changes_only_the_page(base: &Base, plan: &Plan, scheme: &Scheme) -> bool {
+    let manifest = &base.manifest;
+    let [before, after] =
+        [&manifest.campaign, &plan.script.campaign].map(|it| it.as_ref().map(|it| &it.brand));
+    before != after && plan.budget_bytes == base.plan.budget_bytes && scheme.id == manifest.scheme
 }
 
 /// Numbers the days. A date keeps the number that it has, because users' packets are counted under it.

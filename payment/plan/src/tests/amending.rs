@@ -242,6 +242,22 @@ fn what_cannot_be_amended_is_refused_with_its_place_and_the_fix() {
 }
 
 #[test]
+fn once_every_slot_has_begun_a_brand_can_change_and_no_money_with_it() {
+    let mut evening = after_the_first_slot();
+    evening.begun = [0, 1, 2].map(SlotNo).into();
+    let files = evening.manifest.files.clone();
+    let script = format!("{SCRIPT}\n[brand]\nend_text = 'Goodbye'\n");
+    let other_account = BUDGET.replace("ESC-3-L", "ESC-9");
+    for (budget, scheme) in [(other_account.as_str(), "A"), (BUDGET, "B")] {
+        let error = evening.amend(budget, &script, scheme).unwrap_err().to_string();
+        assert!(error.contains("only the brand"), "{error}");
+    }
+    evening.amend(BUDGET, &script, "A").unwrap();
+    assert_eq!(evening.manifest.files, files);
+    assert!(evening.manifest.campaign.unwrap().brand.words.values().eq(["Goodbye"]));
+}
+
+#[test]
 fn a_renumbered_row_and_another_account_are_pointed_out() {
     let budget = BUDGET.replace("12,13,Dahlia", "14,13,Dahlia").replace("ESC-3-L", "ESC-9");
     let notes = after_the_first_slot().amend(&budget, SCRIPT, "A").unwrap().notes;
