@@ -26,7 +26,7 @@ use world::UnixMs;
 use world::text::Language;
 
 pub(crate) const EVENT_PATH: &str = "/v1/event";
-/// Rounds that are shorter than this have seconds in their times.
+/// Rounds that are shorter than this may have seconds in their times.
 const SHORT_ROUND: Duration = Duration::from_secs(120);
 
 /// Everything besides the roster on which the description depends.
@@ -189,8 +189,10 @@ fn prizes(campaign: &Campaign) -> Option<PublicPrizes> {
 
 /// Writes the start and the end of a round as people say them. The end names the time zone.
 fn everyday_period(times: [UnixMs; 2], zone: &TimeZone, language: Language) -> [String; 2] {
-    let clock = if times[1].since(times[0]) < SHORT_ROUND { "%H:%M:%S" } else { "%H:%M" };
     let [start, end] = times.map(|at| date(at).unwrap_or_default().to_zoned(zone.clone()));
+    let is_short = times[1].since(times[0]) < SHORT_ROUND;
+    let needs_seconds = is_short && (start.second() != 0 || end.second() != 0);
+    let clock = if needs_seconds { "%H:%M:%S" } else { "%H:%M" };
     let day = language.pick("%-d %b %Y, ", "%Y年%-m月%-d日 ");
     let end_day = if end.date() == start.date() { "" } else { day };
     let zone_name = match zone.iana_name() {

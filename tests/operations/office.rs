@@ -212,6 +212,7 @@ fn marketing_support_and_operators_each_see_what_their_role_allows() {
         ("2", ".view .callout.bad", MARKUP),
         ("3", "[data-part=unopened]", "Not opened"),
         (MARKUP, ".view", "has opened no packet"),
+        ("7GNFD-88X6T-895M7", ".view .callout.warn", "a character is wrong"),
     ] {
         office.fill("#user", user);
         office.press("#look_up");

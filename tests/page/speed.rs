@@ -1,6 +1,6 @@
 //! The weight of the first screen, and the frames of the rain on a slow phone, in the event of `dev up --demo-event`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
 use tests::browser::Browser;
@@ -11,7 +11,7 @@ use super::rain::A_DROP;
 const FIRST_SCREEN_BYTES_MAX: u64 = 60_000;
 const FRAMES_PER_SECOND_MIN: f64 = 50.0;
 const SLOWDOWN: u32 = 4;
-const TAPPING_FOR: Duration = Duration::from_secs(15);
+const TAPS: u32 = 36;
 const TAP_EVERY: Duration = Duration::from_millis(400);
 
 /// Returns the cluster, and a browser that shows its page to a user.
@@ -56,8 +56,7 @@ fn bench_the_rain_keeps_50_frames_a_second_on_a_slow_processor() {
     browser.until("!rain.hidden");
     browser.call("Emulation.setCPUThrottlingRate", json!({ "rate": SLOWDOWN }));
     browser.run("self.shown = []; (function note(time) { if (time) shown.push(time); requestAnimationFrame(note) })()");
-    let began = Instant::now();
-    while began.elapsed() < TAPPING_FOR {
+    for _ in 0..TAPS {
         let place = browser.run(A_DROP);
         if !place.is_null() {
             browser.tap_at(&place);

@@ -32,7 +32,8 @@
       const onViolation = ({ blockedURI, effectiveDirective }) =>
         effectiveDirective === 'frame-src' && !blockedURI.startsWith('http') && resolve(false);
       document.addEventListener('securitypolicyviolation', onViolation);
-      document.documentElement.append(Object.assign(document.createElement('iframe'), { hidden: true, src: SIGNAL }));
+      // Without the sandbox, Chromium would ask which program opens that scheme, and take no tap meanwhile.
+      document.documentElement.append(Object.assign(document.createElement('iframe'), { hidden: true, sandbox: '', src: SIGNAL }));
       setTimeout(resolve, BLOCKED_WITHIN_MS, true);
     });
 

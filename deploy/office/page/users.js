@@ -10,6 +10,9 @@ import { badge, button, buttonFor, callout, field, form, moment, money, part, re
 /** @import { Tone } from './parts.js' */
 /** @import { Packet, UserEvent, View } from './types.js' */
 
+/** Three groups as in a support code, give or take a character. */
+const CODE_SHAPE = /^[\da-z]{4,6}([\s-]+[\da-z]{4,6}){2}$/i;
+
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { paid: 'good', settled: 'good', on_its_way: 'good', rejected: 'bad', refused: 'bad', blocked: 'bad', expired: 'plain' };
 
@@ -119,6 +122,9 @@ export const users = {
       return [search, element('h2', { id: 'found' }, say('support_code', found.user)), callout('plain', say('code_without_packets')), deletedNote(found)];
     }
     const isTyped = !['code', 'packet', 'order'].includes(found.found_by);
+    if (isTyped && CODE_SHAPE.test(found.user.normalize('NFKC')) && found.events.every(isEmpty)) {
+      return [search, element('h2', { id: 'found' }, say('support_code', found.user)), callout('warn', say('code_is_mistyped'))];
+    }
     return [
       search,
       element('h2', { id: 'found' }, say('user', found.user)),

@@ -71,6 +71,7 @@ const ENGLISH = {
   between_slots: 'No packets are falling right now. You can shake when the time is up.',
   not_announced: 'The event has not been announced yet. Come back later.',
   paused: 'The event is paused. This page tells you when it resumes.',
+  isOver: 'The event is over. ',
   over: 'The event is over. The packets that you opened are listed below.',
   starting: 'The service is starting. Shake again in a moment.',
   again: (/** @type {number} */ seconds) => `No answer yet. Nothing is lost: asking again in ${seconds} s.`,
@@ -194,6 +195,7 @@ const CHINESE = {
   between_slots: '现在没有红包，倒计时结束后再摇。',
   not_announced: '活动尚未开始，请稍后再来。',
   paused: '活动暂停中，恢复后本页会提示你。',
+  isOver: '活动已结束。',
   over: '活动已结束，拆开的红包见下方。',
   starting: '服务正在启动，请稍后再摇。',
   again: (seconds) => `网络有点忙，红包不会丢：${seconds} 秒后自动重试。`,
@@ -293,7 +295,7 @@ export function chooseWords({ game, words = {} }) {
   Object.assign(text, PLAIN_WORDS, game === 'rain' ? RAIN_WORDS : {});
   if (button) text.shake = button;
   if (win) text.won = win;
-  if (end) text.over = end;
+  if (end) text.over = text.isOver + end;
   if (!miss) return;
   text.nothing = miss;
   text.page = (sponsor) => [...text.wishes(sponsor), miss];

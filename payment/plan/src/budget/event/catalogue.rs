@@ -264,7 +264,7 @@ pub(crate) const CATALOGUE: &[Setting] = &[
         value: Value::Text,
         chinese: "中奖文案",
         note: "Your words for a win",
-        chinese_note: "中奖时显示的一句话，最多 66 字",
+        chinese_note: "中奖时显示的一句话，不能换行，最多 66 字",
     },
     Setting {
         table: "brand",
@@ -272,7 +272,7 @@ pub(crate) const CATALOGUE: &[Setting] = &[
         value: Value::Text,
         chinese: "未中奖文案",
         note: "Your words for a try that wins nothing",
-        chinese_note: "未中奖时显示的一句话，最多 66 字",
+        chinese_note: "未中奖时显示的一句话，不能换行，最多 66 字",
     },
     Setting {
         table: "brand",
@@ -280,7 +280,7 @@ pub(crate) const CATALOGUE: &[Setting] = &[
         value: Value::Text,
         chinese: "结束文案",
         note: "Your words after the last round",
-        chinese_note: "活动结束后显示的一句话，最多 66 字",
+        chinese_note: "活动结束后显示的一句话，不能换行，最多 66 字",
     },
     Setting {
         table: "brand",
