@@ -79,7 +79,7 @@ fn a_launch_moves_an_abandoned_build_aside() {
 #[test]
 #[ignore = "long: plays three more weeks"]
 fn orders_that_the_wallet_paid_with_other_amounts_are_paid_once() {
-    play("hide-payments,win,release,close-orders");
+    play("win,hide-payments,release,close-orders");
     play("snapshot,hold-orders,win-half,release,win,release,overdue,restore,catch-up");
     let summary = play("snapshot,win-half,release,win,release,win,release,hide-payments,restore,catch-up");
     assert_eq!(summary["faults"]["catch-up-repeated"], 1);

@@ -195,10 +195,21 @@ impl Operator {
         Ok(())
     }
 
+    /// Returns the user with the largest packet of the newest event.
+    fn largest_winner(&self) -> Option<Login> {
+        let seen = self.seen(self.events.len().checked_sub(1)?);
+        seen.told.iter().max_by_key(|(_, told)| told.fen).map(|((user, _), _)| *user)
+    }
+
     pub(super) fn trouble(&mut self, trouble: Trouble) -> Done {
         let mut users: Vec<Login> = (1..=self.knobs.users).map(|user| Login::Number(UserId(user))).collect();
         users.shuffle(&mut self.chance);
         users.truncate(self.chance.random_range(1..=TROUBLED_MAX));
+        // `close-orders` reduces only orders above a cap, which users who are drawn by chance may all stay below.
+        if trouble == Trouble::HidesPayments {
+            let largest = self.largest_winner().filter(|winner| !users.contains(winner));
+            users.extend(largest);
+        }
         let mut outside = self.outside();
         outside.troubles.extend(users.iter().map(|user| (*user, trouble)));
         outside.history.troubled.extend(&users);
