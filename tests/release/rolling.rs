@@ -319,6 +319,25 @@ fn a_brand_is_refused_until_the_last_node_is_upgraded() {
 }
 
 #[test]
+#[ignore = "long: needs the program of release 0.3.0"]
+fn rain_and_wechats_sdk_are_refused_until_the_last_node_is_upgraded_from_0_3_0() {
+    let mut upgrade = Upgrade::begin_with_slot_in(Release::V0_3, 900);
+    upgrade.restart("a1", Version::New);
+    upgrade.restart("b1", Version::New);
+    let script = upgrade.build.with_file_name("gala.toml");
+    fs::write(&script, fs::read_to_string(&script).unwrap() + "[brand]\ngame = 'rain'\n").unwrap();
+    let out = upgrade.build.with_file_name("rain");
+    let amend = format!("deploy amend --build BUILD --script {} --out {} --yes", path(&script), path(&out));
+    let sign =
+        "session login-url https://login.example/ --wx-config-url https://login.example/wx-config --yes";
+    upgrade.cluster.types(&amend, &upgrade.build).says(7, &["without rain", "c1. Upgrade them first"]);
+    upgrade.cluster.run(sign).says(7, &["without WeChat's JS-SDK", "c1. Upgrade them first"]);
+    upgrade.restart("c1", Version::New);
+    upgrade.cluster.types(&amend, &upgrade.build).expect(0);
+    upgrade.cluster.run(sign).expect(0);
+}
+
+#[test]
 #[ignore = "long: needs the program of release 0.2.0"]
 fn beside_an_old_node_an_event_is_amended_and_finished_and_a_launch_names_that_node() {
     let mut upgrade = Upgrade::begin_with_slot_in(Release::V0_2, 900);
