@@ -35,12 +35,14 @@ test('the SDK loads only inside WeChat, and only if the cluster has a signer', a
 for (const [part, fault] of Object.entries({ script: { isSdkUp: false }, signer: { isLoginUp: false }, signature: { ticket: 'old' } })) {
   test(`the next withdrawal tries again after a failure of the ${part}`, async () => {
     const phone = inWeChat(fault);
-    assert.equal(await phone.settle('startWeChat().then(canShare)'), false);
+    const cards = () => phone.run('Object.keys(WeixinJSBridge.cards).length');
+    await phone.settle('startWeChat()');
+    assert.equal(cards(), 0);
     assert.equal(await obstacleOf(phone), 'unsigned');
     const { isSdkUp, isLoginUp, ticket } = new Phone();
     Object.assign(phone, { isSdkUp, isLoginUp, ticket });
     assert.equal(await obstacleOf(phone), '');
-    assert.ok(phone.run('canShare()'));
+    assert.equal(cards(), 2);
   });
 }
 

@@ -52,7 +52,7 @@ export const WORDS = {
   to_amend: ['To amend the running event “{0}”', '如何变更进行中的“{0}”'],
   how_to_amend: ['Open its draft below, and upload the changed workbook with the same event id, {0}. A treasurer then requests the amendment at the end of the draft. If the draft is gone, upload the workbook here.', '在下方“已有草稿”中打开它的草稿，上传修改后的工作簿（活动编号仍为 {0}），再由财务在草稿页底部申请变更。找不到草稿时，也可以直接在本页上传。'],
   drop: ['Choose the workbook, or drop it here', '点击选择工作簿，或拖到这里'],
-  drop_hint: ['You can add the logo and the banner at the same time. Uploading launches nothing.', '可同时选择标志和横幅图片。上传只做检查，不会启动活动。'],
+  drop_hint: ['You can add the brand’s pictures at the same time. Uploading launches nothing.', '可同时选择品牌的各张图片。上传只做检查，不会启动活动。'],
   drop_more: ['Upload a workbook or pictures', '上传工作簿或图片'],
   drop_more_hint: ['A new workbook replaces the old one. A picture needs the name that the workbook gives it. At most 32 MB each.', '新工作簿会替换旧的。图片的文件名须与工作簿中填写的一致。单个文件不超过 32 MB。'],
   pages_hint: ['Sponsors’ pages (optional): name each picture, video or H5 folder after its page’s id in the workbook.', '赞助商页面（可选）：图片、视频或 H5 文件夹，请以工作簿中的页面编号命名。'],

@@ -29,9 +29,6 @@ const loadedAddress = currentAddress();
 let sdkAttempt;
 /** @type {{ json?: string, setting?: Promise<void> }} The share card that is set or being set. */
 let sentCard = {};
-let hasShareCards = false;
-
-export const canShare = () => hasShareCards;
 
 /**
  * Awaits an answer that may never come. Returns undefined after the time limit.
@@ -140,11 +137,10 @@ function shareCardOf({ name, brand }) {
  */
 async function setShareCards(sdk, card) {
   const answers = await Promise.all(SHARE_CALLS.map((name) => callSdk(sdk, name, card)));
-  if (answers.every(Boolean)) hasShareCards = true;
-  else sentCard = {};
+  if (!answers.every(Boolean)) sentCard = {};
 }
 
-/** Configures the SDK and sets the share cards, if the cluster uses it. Afterwards, `canShare` has its answer. */
+/** Configures the SDK and sets the share cards, if the cluster uses it. */
 export async function startWeChat() {
   if (!isWeChat || !wxConfigUrl() || session.isLeaving) return;
   const sdk = await configuredSdk();
