@@ -3,6 +3,7 @@
 //!
 //! Invariant: the samples never change. When a test fails here, an upgrade would break for somebody.
 
+mod described;
 mod files;
 mod formats;
 mod migration;
@@ -13,3 +14,4 @@ mod payouts;
 mod rolling;
 mod running;
 mod samples;
+mod with_store;

@@ -2,8 +2,8 @@
 # Prints the paths of earlier releases' programs, for the tests of rolling upgrades: `release.sh [VERSION]…`, by
 # default of all. Each is built from git's history once per machine.
 #
-# To use programs that are already built, set HONGBAO_RELEASE_PROGRAM for 0.1.0, HONGBAO_RELEASE_PROGRAM_0_2_0 and
-# HONGBAO_RELEASE_PROGRAM_0_3_0.
+# To use programs that are already built, set HONGBAO_RELEASE_PROGRAM for 0.1.0, and for a later release a variable
+# such as HONGBAO_RELEASE_PROGRAM_0_4_0.
 set -euo pipefail
 
 fail() {
@@ -50,12 +50,13 @@ prepare() (
   echo "$program"
 )
 
-[ $# -gt 0 ] || set -- 0.1.0 0.2.0 0.3.0
+[ $# -gt 0 ] || set -- 0.1.0 0.2.0 0.3.0 0.4.0
 for version in "$@"; do
   case $version in
     0.1.0) prepare "$version" 2745e907 HONGBAO_RELEASE_PROGRAM ;;
     0.2.0) prepare "$version" f5318d66 HONGBAO_RELEASE_PROGRAM_0_2_0 ;;
     0.3.0) prepare "$version" c9610409 HONGBAO_RELEASE_PROGRAM_0_3_0 ;;
-    *) fail "there is no release $version: name 0.1.0, 0.2.0 or 0.3.0" ;;
+    0.4.0) prepare "$version" 3a13bfa1 HONGBAO_RELEASE_PROGRAM_0_4_0 ;;
+    *) fail "there is no release $version: name 0.1.0, 0.2.0, 0.3.0 or 0.4.0" ;;
   esac
 done

@@ -77,6 +77,7 @@ class Cluster:
         self.env["FAKETIME"] = f"{offset:+}"
         self.env["FAKETIME_DONT_FAKE_MONOTONIC"] = "1"
         self.env["HONGBAO_DIR"] = "cluster"
+        self.env["HONGBAO_IDENTITY"] = "identity"
 
     def tool(self, *words: str) -> bytes:
         """Runs another program and returns its output."""

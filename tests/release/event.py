@@ -33,6 +33,7 @@ FINISH = f"event finish {BUILD} --out closing --grace 0 --yes"
 AT_ONCE = "--scheme A --start-in 1 --slot 7200 --yes"
 ISSUE_AT_ONCE = "rules set finish_percent=1 pace_percent=10000 user_interval_ms=0 --reason samples --yes"
 WALLET_FAULTS = "dev wallet faults --refuse refused --block blocked"
+SIGN_FOR_WECHAT = "session login-url https://login.example/ --wx-config-url https://login.example/wx-config --yes"
 #: Host name that the nodes see: RocksDB writes it into every table file.
 HOST = "sample"
 
@@ -95,6 +96,13 @@ class Event:
         self.do(line, "ada")
         return approval
 
+    def decide(self, line: str) -> None:
+        """Has ada run a command line that moves money, with bob's approval if the cluster needs two treasurers."""
+        if self.cluster.settings()["treasurers"] == 2:
+            self.do_with_two(line)
+        else:
+            self.do(line, "ada")
+
     @contextmanager
     def following(self, launch: str, name: str, person: str = "") -> Iterator[subprocess.Popen[str]]:
         """Runs an `event launch --follow`, and yields its process once the event `name` has payouts."""
@@ -117,11 +125,14 @@ class Event:
             process.kill()
             process.wait()
 
-    def start_nodes(self, line: str) -> None:
-        """Runs a command line that starts nodes, which must not learn this machine's name."""
+    def service(self, line: str) -> list[str]:
+        """Returns the words that run a command line whose processes must not learn this machine's name."""
         rename = ["unshare", "--map-root-user", "--uts", "sh", "-c", f'hostname {HOST} && exec "$@"', "sh"]
-        words = [*(rename if self.hides_host else []), str(self.cluster.program), *line.split(), "-o", "json"]
-        self.names.note_output(line, json.loads(self.cluster.tool(*words)))
+        return [*(rename if self.hides_host else []), str(self.cluster.program), *line.split()]
+
+    def start_nodes(self, line: str) -> None:
+        """Runs a command line that starts nodes."""
+        self.names.note_output(line, json.loads(self.cluster.tool(*self.service(f"{line} -o json"))))
 
     def start(self, base_port: int, storage_port: int) -> None:
         """Starts a cluster with two storage nodes in zones a and b."""
@@ -256,6 +267,7 @@ class Event:
         self.sessions["jwt_countersigned"] = self.countersigned(jwt)
         revoked = self.users["revoked"] = self.new_user()
         self.do(f"session revoke {revoked.id} --yes")
+        self.do(SIGN_FOR_WECHAT, "ada")
 
     def win_at(self, node: str, user: User, count: int) -> list[dict[str, Any]]:
         """Wins packets at one node, as an app does: each shake carries the history of the one before."""
@@ -325,6 +337,7 @@ class Event:
         for role in (*states, "held", "freed"):
             self.users[role] = self.winner(role)
         self.do(f"payout hold held freed {BUILD} --reason review --yes", "eve")
+        self.do(f"payout hold banned {BUILD} --reason fraud --lasting --yes", "eve")
         self.do(f"payout unhold freed {BUILD} --reason appeal --yes", "ada")
         self.do(f"{WALLET_FAULTS} --block paid_after_snapshot")
         self.wait_for_books(self.count("credited"))

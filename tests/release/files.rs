@@ -25,7 +25,7 @@ fn every_record_of_the_build_verifies() {
 
 #[test]
 fn every_record_of_the_amended_build_verifies() {
-    for release in [Release::V0_2, Release::V0_3] {
+    for release in [Release::V0_2, Release::V0_3, Release::V0_4] {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let build = release.unpack("build", dir.path());
         hongbao(&["plan", "verify", path(&build), "--full"]).says(0, &["800", "2,178.00"]);
@@ -34,10 +34,20 @@ fn every_record_of_the_amended_build_verifies() {
 }
 
 #[test]
-fn the_branded_build_states_its_terms() {
+fn money_that_an_amendment_moved_between_rows_is_no_deposit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let build = Release::V0_3.unpack("build", dir.path());
-    hongbao(&["plan", "terms", path(&build)]).says(0, &["Sample Ltd", "Members only.", "2,178.00"]);
+    let build = Release::V0_4WithStore.unpack("summer", dir.path());
+    hongbao(&["plan", "verify", path(&build), "--full"]).says(0, &["1,778.00"]);
+    hongbao(&["plan", "diff", path(&build)]).says(0, &["20.00 yuan move"]);
+}
+
+#[test]
+fn the_branded_build_states_its_terms() {
+    for release in [Release::V0_3, Release::V0_4] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let build = release.unpack("build", dir.path());
+        hongbao(&["plan", "terms", path(&build)]).says(0, &["Sample Ltd", "Members only.", "2,178.00"]);
+    }
 }
 
 #[test]

@@ -146,9 +146,9 @@ fn what_0_2_0_says_of_itself_is_corrected_to_what_it_wrote() {
 }
 
 #[test]
-fn no_format_of_0_3_0_is_gone_or_has_a_lower_number() {
+fn no_format_of_0_4_0_is_gone_or_has_a_lower_number() {
     let released: Program =
-        serde_json::from_value(Release::V0_3.event()["program"].take()).expect("a program");
+        serde_json::from_value(Release::V0_4.event()["program"].take()).expect("a program");
     let current = node::health::program::current();
     for (format, number) in &released.formats {
         assert!(current.formats.get(format) >= Some(number), "{format} was {number}");

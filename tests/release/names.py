@@ -7,6 +7,7 @@ has a type, after ` : `.
 import itertools
 import re
 import tomllib
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -80,6 +81,20 @@ def fields(value: Any, path: str = "") -> set[tuple[str, str]]:
     return found.union(*(fields(item, child) for child, item in children))
 
 
+def listed(names: Collection[str]) -> str:
+    """Returns the text of names.txt. A field that was seen with a value is not listed as null, too."""
+    typed = {line.rpartition(" : ")[0] for line in names if not line.endswith(" : null")}
+    kept = {line for line in names if line.removesuffix(" : null") not in typed}
+    return "".join(f"{line}\n" for line in sorted(kept) if not any(name in line for name in BY_CHANCE))
+
+
+def on_kubernetes(settings: str) -> str:
+    """Returns a cluster.toml whose nodes are pods."""
+    head, *nodes = re.sub(r"\[install\]\n(.+\n)+", "", settings).split("[[node]]")
+    pods = (node.replace("127.0.0.1:", f"{tomllib.loads(node)['id']}-0.nodes.gala.svc:") for node in nodes)
+    return "[[node]]".join((head, *pods)) + (INPUT / "kubernetes.toml").read_text()
+
+
 class Names:
     """The names that were seen so far."""
 
@@ -87,12 +102,6 @@ class Names:
         self.cluster = cluster
         self.lines: set[str] = set()
         self.commands: set[str] = set()
-
-    def text(self) -> str:
-        """Returns the list. A field that was seen with a value is not listed as null, too."""
-        typed = {line.rpartition(" : ")[0] for line in self.lines if not line.endswith(" : null")}
-        kept = (line for line in self.lines if line.removesuffix(" : null") not in typed)
-        return "".join(f"{line}\n" for line in sorted(kept) if not any(name in line for name in BY_CHANCE))
 
     def note_json(self, place: str, value: Any) -> None:
         """Notes the fields of an output or an answer."""
@@ -133,8 +142,8 @@ class Names:
         text = (INPUT / "cluster.toml").read_text()
         text = text.replace("SESSION_KEY", own["session_public_key"].strip())
         text = text.replace("RESOURCE_KEY", own["resource_public_key"].strip())
-        for backend in sorted((INPUT / "payout").iterdir()):
-            settings = text + backend.read_text()
+        variants = [text + backend.read_text() for backend in sorted((INPUT / "payout").iterdir())]
+        for settings in (*variants, on_kubernetes(variants[0])):
             (self.cluster.work / "every-key.toml").write_text(settings)
             self.cluster.run("token issue --user 1 --cluster every-key.toml --key cluster/secrets/session.key")
             self.note_keys("cluster.toml", settings)

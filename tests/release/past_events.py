@@ -8,6 +8,8 @@ from event import AT_ONCE, ISSUE_AT_ONCE, UNAVAILABLE, Event, User
 
 #: The columns `listed` and `status` of an exported order that has no result.
 NO_RESULT = '"new",""'
+#: A part of the first sponsor's refund, which finance books in the cash book.
+TRANSFER = "--sponsor 1001 --yuan 100 --reference 20160207-1"
 
 
 def inputs(event: Event, name: str) -> str:
@@ -25,7 +27,7 @@ def add_winners(event: Event, name: str) -> dict[str, User]:
 
 
 def play_autumn(event: Event) -> None:
-    """Plays an event that is paid into the wallet, refunded and archived."""
+    """Plays an event that is paid into the wallet, and refunded."""
     launch = f"event launch {inputs(event, 'autumn')} --build autumn {AT_ONCE} --follow"
     with event.following(launch, "autumn", "ada") as follower:
         for user in add_winners(event, "autumn").values():
@@ -35,7 +37,12 @@ def play_autumn(event: Event) -> None:
         if follower.returncode != 0:
             raise Failure(f"the follower of autumn: exit code {follower.returncode}\n{errors}")
         event.names.note_output(launch, json.loads(output))
-    event.do("event archive --build autumn --out autumn.hba", "ada")
+    event.do(f"refund transferred --build autumn {TRANSFER} --yes", "ada")
+
+
+def archive(event: Event, name: str) -> None:
+    """Archives a refunded event. A later lasting hold would outdate the archive, because every event gets a copy."""
+    event.do(f"event archive --build {name} --out {name}.hba", "ada")
 
 
 def play_winter(event: Event) -> None:
@@ -53,20 +60,26 @@ def play_winter(event: Event) -> None:
     event.do(finish, "ada", UNAVAILABLE)
 
 
+def pay_by_bank(event: Event, name: str, options: str = "") -> None:
+    """Exports the orders of an event. The bank pays both, and then reports that the guest's payment came back."""
+    work = event.cluster.work
+    options = f"--build {name} {options} --yes"
+    event.decide(f"payout export --out orders.csv {options}")
+    head, *orders = (work / "orders.csv").read_text().splitlines(keepends=True)
+    (work / "paid.csv").write_text(head + "".join(orders).replace(NO_RESULT, '"new","paid"'))
+    event.decide(f"payout import paid.csv {options}")
+    returned = next(order for order in orders if f"{name}-guest" in order)
+    (work / "returned.csv").write_text(head + returned.replace(NO_RESULT, '"new","returned"'))
+    event.decide(f"payout import returned.csv --correct {options}")
+
+
 def pay_winter(event: Event) -> None:
-    """Exports the orders of `winter`. The bank pays both, and then reports that the guest's payment came back."""
+    """Pays `winter` by a bank, while the cluster pays into its wallet."""
     work = event.cluster.work
     # These commands want the build's own back end in their cluster.toml. The nodes need no restart for that.
     settings = work / "cluster/by-file.toml"
     settings.write_text(paying_by_file((work / "cluster/cluster.toml").read_text()))
-    winter = "--build winter --cluster cluster/by-file.toml --yes"
-    event.do_with_two(f"payout export --out orders.csv {winter}")
-    head, *orders = (work / "orders.csv").read_text().splitlines(keepends=True)
-    (work / "paid.csv").write_text(head + "".join(orders).replace(NO_RESULT, '"new","paid"'))
-    event.do_with_two(f"payout import paid.csv {winter}")
-    returned = next(order for order in orders if "winter-guest" in order)
-    (work / "returned.csv").write_text(head + returned.replace(NO_RESULT, '"new","returned"'))
-    event.do_with_two(f"payout import returned.csv --correct {winter}")
+    pay_by_bank(event, "winter", "--cluster cluster/by-file.toml")
     settings.unlink()
 
 

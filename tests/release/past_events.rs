@@ -7,7 +7,9 @@ use tests::{hongbao, path};
 
 use super::samples::{ADMIN, EXIT_REFUSED, OldCluster, Release, fen_of, list, opened_packets, text};
 
-const RELEASES: [Release; 2] = [Release::V0_2, Release::V0_3];
+const RELEASES: [Release; 3] = [Release::V0_2, Release::V0_3, Release::V0_4];
+/// The part of a refund that finance has booked as transferred, from 0.4.0 on.
+pub const TRANSFERRED_FEN: u64 = 10_000;
 /// The columns `listed` and `status` of an exported order, before and after the bank has paid it.
 const NO_RESULT: &str = r#""new","""#;
 const PAID: &str = r#""new","paid""#;
@@ -43,7 +45,8 @@ fn check_archive(release: Release) {
     assert_eq!(report["verdict"], "clean", "{report}");
     assert_eq!(report["totals"]["credited_fen"], told_fen);
     assert_eq!(read("refund", "show")["total"]["payouts"]["paid_fen"], told_fen);
-    assert_eq!(read("refund", "show")["may_lack_entries"], true);
+    let has_cash_book = release >= Release::V0_4;
+    assert_eq!(read("refund", "show")["may_lack_entries"] == true, !has_cash_book);
 
     let export = |verb: &str, out: &str| {
         let out = dir.path().join(out);
@@ -57,7 +60,8 @@ fn check_archive(release: Release) {
     let statements = export("statement", "statements");
     let due =
         list(&statements["sponsors"]).iter().map(|statement| statement["due_fen"].as_u64().expect("fen"));
-    assert_eq!(ledger["totals_fen"]["funded"], told_fen + due.sum::<u64>());
+    let transferred_fen = if has_cash_book { TRANSFERRED_FEN } else { 0 };
+    assert_eq!(ledger["totals_fen"]["funded"], told_fen + transferred_fen + due.sum::<u64>());
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn past_events_are_finished_with_the_releases_order_file_and_archive() {
     delete_autumn(&cluster);
 }
 
-/// Checks the two orders of 0.3.0: the bank paid both, and the money of one came back.
+/// Checks the two orders from 0.3.0 on: the bank paid both, and the money of one came back.
 fn check_winter_is_corrected(cluster: &OldCluster) {
     for (part, state, sum) in [("numbered", "paid", "paid_fen"), ("named", "refused", "owed_fen")] {
         let user = &cluster.event["past"]["winter"]["users"][part];
@@ -143,8 +147,17 @@ fn check_winter_is_corrected(cluster: &OldCluster) {
 }
 
 #[test]
-fn a_restored_cluster_replays_an_export_and_a_correction_from_the_payout_log() {
-    let cluster = OldCluster::restore_with(Release::V0_3, pay_by_file);
+fn a_restored_cluster_replays_an_export_and_a_correction_from_the_payout_log_of_0_3_0() {
+    replay_winter(Release::V0_3);
+}
+
+#[test]
+fn a_restored_cluster_replays_an_export_and_a_correction_from_the_payout_log_of_0_4_0() {
+    replay_winter(Release::V0_4);
+}
+
+fn replay_winter(release: Release) {
+    let cluster = OldCluster::restore_with(release, pay_by_file);
     cluster.release.unpack("winter", cluster.home());
     cluster.json(ADMIN, "deploy push --build winter");
     let account = cluster.with_two("money catch-up --build winter --yes");
@@ -153,10 +166,19 @@ fn a_restored_cluster_replays_an_export_and_a_correction_from_the_payout_log() {
     check_winter_is_corrected(&cluster);
 }
 
-/// Its steps are close, release and refund, and 0.3.0 has taken the first.
 #[test]
-fn a_half_used_agenda_allows_its_remaining_steps_and_not_the_used_one() {
-    let cluster = start(Release::V0_3);
+fn a_half_used_agenda_of_0_3_0_allows_its_remaining_steps_and_not_the_used_one() {
+    finish_winter_under_its_agenda(Release::V0_3);
+}
+
+#[test]
+fn a_half_used_agenda_of_0_4_0_allows_its_remaining_steps_and_not_the_used_one() {
+    finish_winter_under_its_agenda(Release::V0_4);
+}
+
+/// The agenda's steps are close, release and refund, and the release has taken the first.
+fn finish_winter_under_its_agenda(release: Release) {
+    let cluster = start(release);
     check_winter_is_corrected(&cluster);
     assert_eq!(cluster.state_of_request("half_used_agenda"), "in_use");
     let told_fen = fen_of(&open_late_ticket_and_close(&cluster));

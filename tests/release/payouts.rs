@@ -15,22 +15,22 @@ use super::samples::{
 /// The original budget, and the amendment's deposit.
 const BUDGET_FEN: u64 = 177_800 + 40_000;
 const ADDED_SPONSOR: &str = "Cedar Tea";
-/// The command whose agenda waits for its approval in the samples of 0.3.0.
-const FINISH: &str = "event finish --build build --out closing --grace 0 --yes";
+/// The command whose agenda waits for its approval in the samples from 0.3.0 on.
+pub const FINISH: &str = "event finish --build build --out closing --grace 0 --yes";
 const UNHOLD: &str = "payout unhold held --build build --reason appeal --yes";
 /// Time between `slot move` and the slot's start, which must not have passed when the command arrives.
 const NOTICE: Duration = Duration::from_secs(2);
 
 /// The answers to opens, by the user's id.
-type Told = BTreeMap<String, Vec<Value>>;
+pub type Told = BTreeMap<String, Vec<Value>>;
 
-fn told_in(event: &Value) -> Told {
+pub fn told_in(event: &Value) -> Told {
     let users = event["users"].as_object().expect("users by their part in the samples");
     let told = users.values().map(|user| (text(&user["id"]).to_owned(), list(&user["opened"]).to_vec()));
     told.filter(|(_, opened)| !opened.is_empty()).collect()
 }
 
-fn payouts(cluster: &OldCluster) -> Value {
+pub fn payouts(cluster: &OldCluster) -> Value {
     cluster.json("eve", "payout status --build build")["builds"][0].take()
 }
 
@@ -128,7 +128,7 @@ fn finish(cluster: &OldCluster, told: Told) {
     check_books(cluster, told);
 }
 
-fn total_fen(told: &Told) -> u64 {
+pub fn total_fen(told: &Told) -> u64 {
     told.values().map(|opened| fen_of(opened)).sum()
 }
 
@@ -146,6 +146,11 @@ fn check_books(cluster: &OldCluster, told: Told) {
 fn check_wallet(cluster: &OldCluster, mut told: Told) {
     // That event's winners were paid into the same wallet.
     told.extend(told_in(&cluster.event["past"]["autumn"]));
+    check_balances(cluster, &told);
+}
+
+/// Checks that the wallet has exactly what these users were told.
+pub fn check_balances(cluster: &OldCluster, told: &Told) {
     let won: BTreeMap<&str, u64> = told.iter().map(|(id, opened)| (id.as_str(), fen_of(opened))).collect();
     let wallet = cluster.json(ADMIN, "dev wallet balances");
     let rows = list(&wallet["balances"]).iter();
@@ -205,7 +210,16 @@ fn finish_under_the_waiting_agenda(cluster: &OldCluster) {
 
 #[test]
 fn the_event_of_0_3_0_ends_under_its_agendas_with_books_and_wallet_that_agree_with_what_users_were_told() {
-    let (_ports, cluster) = OldCluster::start_0_3_0_on_its_own_ports();
+    end_under_the_agendas(Release::V0_3);
+}
+
+#[test]
+fn the_event_of_0_4_0_ends_under_its_agendas_with_books_and_wallet_that_agree_with_what_users_were_told() {
+    end_under_the_agendas(Release::V0_4);
+}
+
+fn end_under_the_agendas(release: Release) {
+    let cluster = OldCluster::start_on_its_own_ports(release);
     check_opens_wait_in_the_queue(&cluster);
     check_orders(&cluster);
     check_holds(&cluster);
@@ -217,7 +231,16 @@ fn the_event_of_0_3_0_ends_under_its_agendas_with_books_and_wallet_that_agree_wi
 
 #[test]
 fn the_money_snapshot_of_0_3_0_catches_up_with_a_later_payment_and_hold() {
-    let cluster = OldCluster::restore_with_wallet(Release::V0_3);
+    catch_up(Release::V0_3);
+}
+
+#[test]
+fn the_money_snapshot_of_0_4_0_catches_up_with_a_later_payment_and_hold() {
+    catch_up(Release::V0_4);
+}
+
+fn catch_up(release: Release) {
+    let cluster = OldCluster::restore_with_wallet(release);
     cluster.json(ADMIN, "deploy push --build build");
     cluster.json("eve", "switch set settling on --yes");
     check_order(&cluster, "paid_after_snapshot", "open");

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Has a hongbao program play a small event, and keeps what it wrote as samples: see README.md."""
+"""Has a hongbao program play small events, and keeps what it wrote as samples: see README.md."""
 
 import argparse
 import json
@@ -8,22 +8,29 @@ import shutil
 import sys
 import tarfile
 import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
+import described
 import past_events
+import stored
 import tour
 from cluster import Cluster, Failure
 from event import HOST, Event
-from names import INPUT
+from names import INPUT, listed
 
 #: Files that no start needs, and that name paths or processes of this machine.
 LEFT_OUT = re.compile(r"LOG(\.old.*)?|OPTIONS-\d+|log|pid|dev\.lock")
 #: The file in which a build lists its directories by their absolute paths.
 SWITCH_LOG = "switches.json"
-FOLDERS = ("cluster", "build", "autumn", "winter")
-FILES = (
+#: Folders and files to keep of the cluster without a backup store.
+SAMPLES = (
+    "autumn",
     "autumn.hba",
+    "build",
+    "cluster",
     "journal.jsonl",
     "kv.snapshot",
     "money.snapshot",
@@ -31,17 +38,22 @@ FILES = (
     "orders.csv.sig",
     "report.json",
     "report.json.sig",
+    "winter",
 )
+#: The same of the cluster with a store.
+STORED_SAMPLES = ("build", "cluster", "summer", "summer.hba")
 
 
-def keep(event: Event, out: Path) -> None:
+def keep(event: Event, samples: Sequence[str], out: Path) -> None:
     """Writes the samples. The cluster must be stopped."""
-    work = event.cluster.work
-    for folder in FOLDERS:
-        pack(work / folder, out / f"{folder}.tar.gz", event.cluster)
-    for file in FILES:
-        check_anonymous(work / file, event.cluster)
-        shutil.copyfile(work / file, out / file)
+    out.mkdir(exist_ok=True)
+    for name in samples:
+        sample = event.cluster.work / name
+        if sample.is_dir():
+            pack(sample, out / f"{name}.tar.gz", event.cluster)
+        else:
+            check_anonymous(sample, event.cluster)
+            shutil.copyfile(sample, out / name)
     kept = {
         "stopped_at": event.cluster.now(),
         "approvals": event.approvals,
@@ -69,7 +81,7 @@ def pack(folder: Path, archive: Path, cluster: Cluster) -> None:
     """Packs a folder without owners and times."""
 
     def cleaned(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-        if LEFT_OUT.fullmatch(Path(entry.name).name):
+        if entry.isfile() and LEFT_OUT.fullmatch(Path(entry.name).name):
             return None
         if entry.isfile():
             check_anonymous(folder.parent / entry.name, cluster)
@@ -81,44 +93,69 @@ def pack(folder: Path, archive: Path, cluster: Cluster) -> None:
         tar.add(folder, folder.name, filter=cleaned)
 
 
-def main() -> None:
-    """Plays the event with the program that the command line names."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=Path, help="the hongbao program")
-    parser.add_argument("out", type=Path, help="folder for the samples; it must not exist")
-    parser.add_argument("--base-port", type=int, default=7000, help="first of 30 free ports")
-    parser.add_argument("--storage-port", type=int, default=7030, help="first of 20 more free ports")
-    parser.add_argument("--names-only", action="store_true", help="write names.txt and no samples")
-    options = parser.parse_args()
-    if options.out.exists():
-        raise Failure(f"{options.out} exists, and samples are never written again: name another folder")
+@contextmanager
+def new_event(options: argparse.Namespace, names: list[str]) -> Iterator[Event]:
+    """Yields an event in a folder of its own. Afterwards stops its cluster, and adds what it has shown to `names`."""
     # The switch log will name this folder, so it must not lie in a TMPDIR that tells of the machine.
     with tempfile.TemporaryDirectory(prefix="sample-", dir=None if options.names_only else "/tmp") as work:
         cluster = Cluster(options.program.resolve(), Path(work).resolve())
         shutil.copytree(INPUT, cluster.work / "input")
-        staged = cluster.work / "samples"
-        staged.mkdir()
         event = Event(cluster, hides_host=not options.names_only)
         try:
             event.names.note_command_line()
-            event.start(options.base_port, options.storage_port)
-            past_events.play(event)
-            event.begin()
-            event.play()
-            # This follows the snapshots, so that a restored cluster has to replay the payout log.
-            past_events.pay_winter(event)
-            event.stop()
-            if not options.names_only:
-                keep(event, staged)
-            event.do("dev up")
-            tour.look_around(event)
-            tour.note_people(event)
-            tour.note_edge(event)
-            tour.finish(event)
-            tour.catch_up(event)
+            yield event
         finally:
             cluster.attempt("dev down")
-        (staged / "names.txt").write_text(event.names.text())
+        names.extend(event.names.lines)
+
+
+def play_without_store(event: Event, options: argparse.Namespace, out: Path) -> None:
+    """Plays `autumn`, `winter` and `gala`."""
+    event.start(options.base_port, options.storage_port)
+    past_events.play(event)
+    event.begin()
+    event.play()
+    # This follows the snapshots, so that a restored cluster has to replay the payout log.
+    past_events.pay_winter(event)
+    past_events.archive(event, "autumn")
+    event.stop()
+    if not options.names_only:
+        keep(event, SAMPLES, out)
+    event.do("dev up")
+    tour.look_around(event)
+    tour.note_people(event)
+    tour.note_edge(event)
+    tour.finish(event)
+    tour.catch_up(event)
+
+
+def play_with_store(event: Event, options: argparse.Namespace, out: Path) -> None:
+    """Plays `summer` and `gala`, and describes an installation."""
+    described.describe(event)
+    stored.play(event, options.storage_port)
+    if not options.names_only:
+        pack(event.cluster.work / described.FOLDER, out / f"{described.FOLDER}.tar.gz", event.cluster)
+        keep(event, STORED_SAMPLES, out / "with-store")
+    stored.restore(event)
+
+
+def main() -> None:
+    """Plays the events with the program that the command line names."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the hongbao program")
+    parser.add_argument("out", type=Path, help="folder for the samples; it must not exist")
+    parser.add_argument("--base-port", type=int, default=7000, help="first of 30 free ports")
+    parser.add_argument("--storage-port", type=int, default=7030, help="first of 30 more free ports")
+    parser.add_argument("--names-only", action="store_true", help="write names.txt and no samples")
+    options = parser.parse_args()
+    if options.out.exists():
+        raise Failure(f"{options.out} exists, and samples are never written again: name another folder")
+    names: list[str] = []
+    with tempfile.TemporaryDirectory() as staged:
+        for play in (play_without_store, play_with_store):
+            with new_event(options, names) as event:
+                play(event, options, Path(staged))
+        (Path(staged) / "names.txt").write_text(listed(names))
         shutil.copytree(staged, options.out)
 
 

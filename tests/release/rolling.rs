@@ -145,7 +145,7 @@ impl Upgrade {
         self.cluster.run("switch set settling off --yes").expect(0);
         eventually("opens pile up", || (self.queue_total("ready") >= BACKLOG_MIN).then_some(()));
         let partitions = list(&self.cluster.json("queue stats")["partitions"]).len();
-        let has_old_tables = self.from != Release::V0_3;
+        let has_old_tables = self.from < Release::V0_3;
         if has_old_tables {
             assert_eq!(self.partitions_with_batches(), 0, "{last} cannot read batches");
         }
@@ -299,6 +299,16 @@ fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once()
 #[ignore = "long: builds release 0.3.0, and restarts six zones under load"]
 fn zones_are_upgraded_from_0_3_0_and_taken_back_while_each_winner_is_paid_once() {
     upgrade_while_paying(Release::V0_3);
+}
+
+#[test]
+#[ignore = "long: builds release 0.4.0, and restarts six zones under load"]
+fn zones_are_upgraded_from_0_4_0_and_taken_back_while_each_winner_is_paid_once() {
+    let upgrade = upgrade_while_paying(Release::V0_4);
+    // The old treasury and the new commands have written to one store.
+    let key = Path::new(upgrade.cluster.dir()).join("recovery.key");
+    let rehearsed = upgrade.cluster.json(&format!("backup rehearse --recovery-key {}", path(&key)));
+    assert_eq!(rehearsed["events"][0]["account"]["sums"]["released_fen"], upgrade.paid_fen(), "{rehearsed}");
 }
 
 #[test]

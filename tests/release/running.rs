@@ -159,6 +159,19 @@ fn check_brand(cluster: &OldCluster) {
     }
 }
 
+/// Checks that every zone shows the rain, the brand's own words and pictures, and who signs for WeChat.
+pub fn check_campaign(cluster: &OldCluster) {
+    for node in NODES {
+        let event = cluster.ask(node, "/v1/event", "", None);
+        assert_eq!(event["brand"]["game"], "rain", "{event}");
+        assert_eq!(event["brand"]["description"], "Two rounds of packets.", "{event}");
+        assert_eq!(event["wx_config_url"], "https://login.example/wx-config", "{event}");
+        let (status, picture) = cluster.call(node, "/v1/event/packet", "", None);
+        assert_eq!(status, 200);
+        assert!(picture.starts_with("<svg"), "{picture}");
+    }
+}
+
 /// Checks that opens which still wait in the queue count towards a token's allowance, and towards the default.
 fn check_allowances(cluster: &OldCluster) {
     check_opens(cluster, "at_allowance", &["opened", "limit_reached"]);
@@ -212,12 +225,22 @@ fn users_people_and_etcds_clients_keep_what_they_had_under_0_2_0() {
     check_all_is_kept(&OldCluster::start(Release::V0_2));
 }
 
+fn check_all_since_0_3_0_is_kept(cluster: &OldCluster) {
+    check_brand(cluster);
+    check_allowances(cluster);
+    check_support(cluster);
+    check_invitation(cluster);
+    check_all_is_kept(cluster);
+}
+
 #[test]
 fn users_people_and_etcds_clients_keep_what_they_had_under_0_3_0() {
-    let cluster = OldCluster::start(Release::V0_3);
-    check_brand(&cluster);
-    check_allowances(&cluster);
-    check_support(&cluster);
-    check_invitation(&cluster);
-    check_all_is_kept(&cluster);
+    check_all_since_0_3_0_is_kept(&OldCluster::start(Release::V0_3));
+}
+
+#[test]
+fn users_people_and_etcds_clients_keep_what_they_had_under_0_4_0() {
+    let cluster = OldCluster::start(Release::V0_4);
+    check_campaign(&cluster);
+    check_all_since_0_3_0_is_kept(&cluster);
 }

@@ -25,8 +25,6 @@ pub const CLOSE: &str = "deploy close --grace 0 --yes --event gala";
 pub const RECONCILE: &str = "reconcile run --build build";
 const PORTS_PER_NODE: usize = 10;
 const PORTS: [&str; 6] = ["peers", "edge", "link", "admin", "etcd", "raft"];
-/// Above the ports that `free_base_port` gives out.
-const BASE_PORT_OF_0_3_0: u16 = 28_100;
 /// The embedded wallet's port follows those of the first node.
 const WALLET_PORT_OFFSET: u16 = 6;
 /// Place of the office's port among those of a node.
@@ -37,27 +35,42 @@ const EXIT_UNKNOWN: i32 = 12;
 const TRY_AGAIN: u16 = 503;
 
 /// A release that has written samples.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub enum Release {
     V0_1,
     V0_2,
     V0_3,
+    V0_4,
+    /// The second cluster of 0.4.0, which has a backup store. Its samples are fewer, so `ALL` leaves it out.
+    V0_4WithStore,
 }
 
 impl Release {
-    pub const ALL: [Release; 3] = [Release::V0_1, Release::V0_2, Release::V0_3];
+    pub const ALL: [Release; 4] = [Release::V0_1, Release::V0_2, Release::V0_3, Release::V0_4];
 
     pub fn version(self) -> &'static str {
         match self {
             Release::V0_1 => "0.1.0",
             Release::V0_2 => "0.2.0",
             Release::V0_3 => "0.3.0",
+            Release::V0_4 | Release::V0_4WithStore => "0.4.0",
+        }
+    }
+
+    /// Returns the first of the ports that the cluster had, which lie above those of `free_base_port`.
+    fn base_port(self) -> u16 {
+        match self {
+            Release::V0_1 | Release::V0_2 => panic!("the samples of {} name no address", self.version()),
+            Release::V0_3 => 28_100,
+            Release::V0_4 => 28_200,
+            Release::V0_4WithStore => 28_230,
         }
     }
 
     /// Returns the path of a sample.
     pub fn sample(self, name: &str) -> PathBuf {
-        tests::here().join("release").join(self.version()).join(name)
+        let folder = tests::here().join("release").join(self.version());
+        if self == Release::V0_4WithStore { folder.join("with-store").join(name) } else { folder.join(name) }
     }
 
     pub fn read(self, name: &str) -> String {
@@ -103,13 +116,13 @@ fn until_final(what: &str, attempt: impl Fn() -> Ran) -> Ran {
 }
 
 /// A clock for other processes, made by libfaketime.
-struct FalseClock {
+pub struct FalseClock {
     offset_seconds: i64,
 }
 
 impl FalseClock {
     /// Makes a clock that shows these seconds since 1970 and runs on from there.
-    fn showing(seconds: i64) -> FalseClock {
+    pub fn showing(seconds: i64) -> FalseClock {
         let mut clock = FalseClock { offset_seconds: 0 };
         // Offsets count from the machine's clock, also when this test has a false one.
         let machine = run(clock.set(Command::new("date").arg("+%s"))).expect(0).out;
@@ -117,7 +130,7 @@ impl FalseClock {
         clock
     }
 
-    fn set<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+    pub fn set<'c>(&self, command: &'c mut Command) -> &'c mut Command {
         command
             .env("LD_PRELOAD", LIBFAKETIME)
             .env("FAKETIME", format!("{:+}", self.offset_seconds))
@@ -131,11 +144,13 @@ pub struct OldCluster {
     home: TempDir,
     clock: FalseClock,
     /// The cluster's folder in `home`.
-    dir: &'static str,
+    pub dir: &'static str,
     /// Ports of each zone's first node begin here.
     base_port: u16,
     /// Ports of each zone's second node begin here.
     storage_port: u16,
+    /// Keeps other tests waiting while the cluster has its own ports, as the lock of `free_base_port` does.
+    port_lock: Option<UdpSocket>,
     pub release: Release,
     pub event: Value,
 }
@@ -154,17 +169,23 @@ impl OldCluster {
         cluster
     }
 
-    /// Starts the cluster of 0.3.0 on the ports that it had, because its waiting agenda names the wallet's address.
-    /// The socket is a lock, as in `free_base_port`, and keeps other runs of this test waiting.
-    pub fn start_0_3_0_on_its_own_ports() -> (UdpSocket, OldCluster) {
-        let lock = within(PATIENCE * 5, "the sample's ports are free", || {
-            UdpSocket::bind(("127.0.0.1", BASE_PORT_OF_0_3_0)).ok()
-        });
-        let mut cluster = OldCluster::prepare(Release::V0_3, STOPPED_FOR_SECONDS);
-        cluster.base_port = BASE_PORT_OF_0_3_0;
-        cluster.unpack_on_free_ports(|_| {});
+    /// Starts the cluster on the ports that it had, because its waiting agenda names the wallet's address.
+    pub fn start_on_its_own_ports(release: Release) -> OldCluster {
+        let cluster = OldCluster::unpack_on_its_own_ports(release);
         cluster.json(ADMIN, "dev up");
-        (lock, cluster)
+        cluster
+    }
+
+    /// Does the same, and starts nothing.
+    pub fn unpack_on_its_own_ports(release: Release) -> OldCluster {
+        let lock = within(PATIENCE * 5, "the sample's ports are free", || {
+            UdpSocket::bind(("127.0.0.1", release.base_port())).ok()
+        });
+        let mut cluster = OldCluster::prepare(release, STOPPED_FOR_SECONDS);
+        cluster.base_port = release.base_port();
+        cluster.port_lock = Some(lock);
+        cluster.unpack_on_free_ports(|_| {});
+        cluster
     }
 
     /// Starts a new cluster with a single treasurer from the snapshot of `kv` or `money`, five years later.
@@ -196,7 +217,7 @@ impl OldCluster {
         let clock = FalseClock::showing(stopped_at + seconds_later);
         let base_port = free_base_port();
         let storage_port = free_base_port();
-        OldCluster { home, clock, dir: "cluster", base_port, storage_port, release, event }
+        OldCluster { home, clock, dir: "cluster", base_port, storage_port, port_lock: None, release, event }
     }
 
     fn start_from_snapshot(&self, kind: &str, options: &str) {

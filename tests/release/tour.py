@@ -24,6 +24,7 @@ def look_around(event: Event) -> None:
         "edition": f"{plan['build']}.{plan['amendments'][-1]['id']}",
         "user": user.id,
         "packet": user.opened[0]["packet_id"],
+        "order": event.do("payout show paid")["purses"][0]["orders"][0]["id"],
         "digest": manifest.json()["files"][0]["digest"],
         "approval": event.ask("deploy close --grace 1h --yes --event gala"),
     }
