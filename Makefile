@@ -10,7 +10,7 @@
 #   sim          1,000 fresh seeds and as many operators' weeks in the simulator (SIM_FLAGS="--seeds 50" for fewer)
 #   mutants      known mistakes, switched on one by one: does the simulator notice?
 #   fuzz         random bytes at every port, the log, snapshots and budgets (FUZZ_SECONDS=1800 for longer)
-#   package      hongbao.deb, the same as an archive for other systems, and their checksums
+#   package      an archive for any Linux with glibc 2.28, hongbao.deb if dpkg-deb is there, and their checksums
 #   image        hongbao-image.tar, a container image of that package (IMAGE=NAME:TAG)
 #   test-kubernetes  install on the cluster that KUBECONFIG names, and drain a machine (IMAGE=…, see tests/README.md)
 #   verify       formatting, lints, licences, repo rules, docs, tests; changes nothing
@@ -33,8 +33,10 @@ ONLY ?=
 IMAGE ?= hongbao:latest
 # The simulator as the tests want it: with other features of the libraries, all would be compiled twice.
 BUILD_SIM := cargo test --locked --workspace --no-run --test seeds
-# Release builds, which are shipped or measured, link our own static RocksDB, whatever `make setup` took.
-FROM_SOURCE := rocksdb=$$(deploy/setup/rocksdb.sh source) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1
+# Release builds, which are shipped or measured, have a toolchain and a static RocksDB of their own.
+PORTABLE := deploy/setup/portable.sh
+SIM_NEEDS := "protobuf-compiler  the build of etcd-client  command -v protoc" \
+  "libprotobuf-dev  definitions that it includes  compgen -G /usr/include/google/protobuf/descriptor.proto"
 
 .PHONY: setup setup-sim setup-tests demo drill sim mutants fuzz test test-long verify verify-cheap deny fix
 .PHONY: bench bench-limits bench-peers build doc package image test-kubernetes
@@ -44,8 +46,7 @@ setup:
 	@deploy/setup/rocksdb.sh
 
 setup-sim: setup
-	@deploy/setup/system.sh "protobuf-compiler  the build of etcd-client  command -v protoc" \
-	  "libprotobuf-dev  definitions that it includes  compgen -G /usr/include/google/protobuf/descriptor.proto"
+	@deploy/setup/system.sh $(SIM_NEEDS)
 
 setup-tests: setup
 	@deploy/setup/test.sh none
@@ -54,11 +55,11 @@ build: setup
 	@deploy/setup/build.sh
 
 # Two builds: a single one would give nodes the simulator's features of tokio, with its test clock.
-package: setup-sim
-	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
-	@$(FROM_SOURCE) cargo build --locked --release -p sim
-	@deploy/debian/build.sh $(TARGET)/release/hongbao hongbao.deb
-	@deploy/debian/archive.sh hongbao.deb
+package:
+	@deploy/setup/system.sh $(SIM_NEEDS) "git  the list of the archive's files  command -v git"
+	@$(PORTABLE) cargo build --locked --release -p hongbao
+	@$(PORTABLE) cargo build --locked --release -p sim
+	@deploy/package/package.sh $(TARGET)/release/hongbao .
 
 image: package
 	@deploy/debian/image.sh hongbao.deb hongbao-image.tar $(IMAGE)
@@ -118,8 +119,8 @@ fix: setup-tests
 	cargo clippy --locked --workspace --all-targets --features fuzz/check --fix --allow-dirty --allow-staged
 
 bench: setup
-	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
-	@$(FROM_SOURCE) cargo test --locked --release --quiet -p access --lib a_winning_shake -- --ignored --nocapture >&2
+	@$(PORTABLE) cargo build --locked --release -p hongbao
+	@$(PORTABLE) cargo test --locked --release --quiet -p access --lib a_winning_shake -- --ignored --nocapture >&2
 	@deploy/setup/bench.sh $(TARGET)/release/hongbao
 	@$(MAKE) --no-print-directory bench-limits >&2
 
@@ -127,7 +128,7 @@ bench-limits: setup
 	@deploy/setup/test.sh bench $(ONLY)
 
 bench-peers: setup
-	@$(FROM_SOURCE) cargo build --locked --release -p hongbao
+	@$(PORTABLE) cargo build --locked --release -p hongbao
 	@deploy/setup/bench-peers.sh $(TARGET)/release/hongbao
 	@deploy/setup/bench-queues.sh $(TARGET)/release/hongbao
 	@deploy/setup/bench-shake.sh $(TARGET)/release/hongbao

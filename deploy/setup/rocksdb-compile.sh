@@ -30,7 +30,7 @@ grep -v build_version.cc "$source/rocksdb_lib_sources.txt" | tr -d '\r' | grep '
 cp "$source/build_version.cc" "$work/part_version.cc"
 
 export SOURCE="$source" WORK="$work" CXX="${CXX:-g++}"
-CXX_FLAGS="-O2 -fPIC -w -std=c++20 -include cstdint -DNDEBUG -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
+CXX_FLAGS="-O2 -g0 -fPIC -w -std=c++20 -include cstdint -DNDEBUG -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
   -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
   -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
   -I$source/rocksdb/include -I$source/rocksdb -I$source"

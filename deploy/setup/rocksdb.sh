@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Provides RocksDB once per machine, in the user's cache directory.
 #
-#   rocksdb.sh           links .cache/rocksdb to conda-forge's build if a conda client can fetch it, else to our own
-#   rocksdb.sh source    prints the directory of our own build, for programs that leave this machine or are measured
-#   rocksdb.sh plan      prints what the first form would try: `reuse`, `fetch` or `compile`
+#   rocksdb.sh               links .cache/rocksdb to conda-forge's build if a conda client can fetch it, else to our own
+#   rocksdb.sh source NAME   prints the directory of our own build with the compiler in CXX, which NAME stands for
+#   rocksdb.sh plan          prints what the first form would try: `reuse`, `fetch` or `compile`
 #
-# Set HONGBAO_ROCKSDB_DIR to use a librocksdb.a of your own instead.
+# Set HONGBAO_ROCKSDB_DIR to have the first form link a librocksdb.a of your own.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 CONDA_CLIENTS=(micromamba mamba conda)
@@ -75,22 +75,18 @@ install_from_conda() {
   say "took RocksDB $version from conda-forge, with $client"
 }
 
-# Prints the directory of a static library, and compiles one if there is none.
+# Compiles a static library into a directory that has none, and prints the directory.
 static_library() {
-  if [ -n "${HONGBAO_ROCKSDB_DIR:-}" ]; then
-    [ -f "$HONGBAO_ROCKSDB_DIR/librocksdb.a" ] || fail "HONGBAO_ROCKSDB_DIR=$HONGBAO_ROCKSDB_DIR holds no librocksdb.a"
-    realpath "$HONGBAO_ROCKSDB_DIR"
-    return
-  fi
-  [ -f "$compiled/librocksdb.a" ] || deploy/setup/rocksdb-compile.sh "$compiled" "$crate_version" >&2 || return
-  echo "$compiled"
+  [ -f "$1/librocksdb.a" ] || deploy/setup/rocksdb-compile.sh "$1" "$crate_version" >&2 || return
+  echo "$1"
 }
 
 # Prints the directory of a library that is there already, or else of the one that is quickest to get.
 any_library() {
   local reason
   if [ -n "${HONGBAO_ROCKSDB_DIR:-}" ]; then
-    static_library
+    [ -f "$HONGBAO_ROCKSDB_DIR/librocksdb.a" ] || fail "HONGBAO_ROCKSDB_DIR=$HONGBAO_ROCKSDB_DIR holds no librocksdb.a"
+    realpath "$HONGBAO_ROCKSDB_DIR"
   elif [ -e "$checked" ]; then
     echo "$prefix/lib"
   elif [ -f "$compiled/librocksdb.a" ]; then
@@ -100,7 +96,7 @@ any_library() {
   else
     rm -rf "$prefix"
     say "RocksDB has to be compiled: $reason"
-    static_library
+    static_library "$compiled"
   fi
 }
 
@@ -123,23 +119,24 @@ link() {
   ln -sfn "$1" .cache/rocksdb
 }
 
-# Checkouts share the cache.
+# Checkouts share the cache. Each compiler's library has a lock of its own, which $1 names.
 lock() {
   mkdir -p "$cache"
-  exec 9>"$cache/rocksdb.lock"
+  exec 9>"$cache/rocksdb$1.lock"
   flock 9
 }
 
 case ${1:-} in
   "")
-    lock
+    lock ""
     library=$(any_library)
     link "$library"
     ;;
   source)
-    lock
-    static_library
+    name=${2:?usage: rocksdb.sh source NAME}
+    lock "-$name"
+    static_library "$compiled-$name"
     ;;
   plan) plan ;;
-  *) fail "usage: rocksdb.sh [source|plan]" ;;
+  *) fail "usage: rocksdb.sh [source NAME|plan]" ;;
 esac

@@ -3,11 +3,13 @@
 # Further ones may be named as arguments, each like a line of the table.
 set -euo pipefail
 
+# Debian and others keep it in different places. libclang-cpp alone, which comes with other tools, is not what bindgen loads.
+libclang=$(ls {/usr/lib/llvm-*/lib,/usr/lib64,/usr/lib,"${LIBCLANG_PATH:-/usr/lib}"}/libclang[.-][s0-9]* 2>/dev/null || true)
+
 #  package        what it is for                                      how to see that it is there
-#  (libclang-cpp alone, which comes with other tools, is not what bindgen loads)
 needs=(
   "g++            RocksDB                                             command -v g++"
-  "libclang-dev   bindings to RocksDB                                 compgen -G '/usr/lib/llvm-*/lib/libclang[.-][s0-9]*'"
+  "libclang-dev   bindings to RocksDB                                 command test ${#libclang} -gt 0"
   "$@"
 )
 missing=()

@@ -1,6 +1,8 @@
 //! The Debian package carries the licence notices of everything that is linked into the programs.
-//! Removing it destroys no data.
+//! Removing it destroys no data. The archive has what the manual names, and starts on an old system.
 
+mod archive;
+mod checks;
 mod drills;
 mod removal;
 
@@ -8,6 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tests::{here, run};
+
+/// glibc has this function since version 2.28.
+const OLD_ENOUGH: &str = "statx";
+/// glibc has this function since version 2.29.
+const TOO_NEW: &str = "getcpu";
 
 /// Builds a package in `dir`, with stand-ins for the programs.
 fn small_package(dir: &Path) -> PathBuf {
@@ -34,6 +41,11 @@ fn the_package_has_the_notices_of_rust_and_native_libraries() {
         assert!(notices.contains(&format!("\n{library} ")), "{library} is missing");
     }
     assert!(notices.contains("The LevelDB Authors"), "notices of bundled C++ code are missing");
+    for part in
+        ["\nlibc++, ", "\nlibunwind, ", "LLVM Exceptions", "Zig contributors", "Mozilla Public License"]
+    {
+        assert!(notices.contains(part), "{part:?} is missing");
+    }
     assert!(!notices.contains("\nproptest "), "a library that only tests use is listed");
     assert!(read(&docs.join("rust-library-notices.html")).contains("Rust Standard Library"));
 }
@@ -48,15 +60,14 @@ fn the_package_has_the_alert_rules_and_the_dashboard() {
     }
 }
 
-#[test]
-fn the_archive_has_the_programs_the_trial_and_the_manual_and_its_checksum_holds() {
-    let dir = tempfile::tempdir().expect("tempdir");
-    run(Command::new(here().join("../deploy/debian/archive.sh")).arg(small_package(dir.path()))).expect(0);
-    let lines = "sha256sum --check SHA256SUMS >&2; rm hongbao; tar -xvf hongbao-*-linux-*.tar.gz; hongbao/bin/hongbao";
-    let unpacked = run(Command::new("sh").args(["-ec", lines]).current_dir(dir.path())).expect(0).out;
-    for file in ["bin/hongbao-sim", "share/hongbao/events/trial/budget.csv", "docs/operating/install.md"] {
-        assert!(unpacked.contains(&format!("hongbao/{file}\n")), "{file} is missing");
-    }
+/// Compiles a program that needs nothing of the C library but `function`, with further options for the compiler.
+fn program_calling(function: &str, file: &Path, options: &[&str]) {
+    let source = file.with_extension("c");
+    let text = format!(
+        "void {function}(void), _exit(int); void *used = {function}; void _start(void) {{ _exit(0); }}"
+    );
+    std::fs::write(&source, text).expect("written");
+    run(Command::new("gcc").arg("-nostartfiles").arg(source).arg("-o").arg(file).args(options)).expect(0);
 }
 
 fn read(file: &Path) -> String {

@@ -86,7 +86,7 @@ fn a_conda_client_fetches_rocksdb_from_conda_forge_alone_but_not_for_the_package
     let asked = fs::read_to_string(machine.file("asked")).expect("it was asked");
     assert!(asked.contains("--override-channels --channel conda-forge rocksdb=11.8.1"), "{asked}");
 
-    let for_package = PathBuf::from(machine.run("rocksdb.sh", &["source"]).out.trim());
+    let for_package = PathBuf::from(machine.run("rocksdb.sh", &["source", "zig"]).out.trim());
     assert!(for_package.join("librocksdb.a").exists());
     assert!(!for_package.join("librocksdb.so").exists());
 }

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Prints the licence notices of every library that is linked into the programs hongbao and hongbao-sim.
+"""Prints the licence notices of every library that is linked into the programs: notices.py ZIG_FOLDER
 
 The notices are the licence files in each crate's source. That includes those of C and C++ code that a crate bundles,
 such as RocksDB. A crate without such a file is listed with its authors under Apache-2.0, MIT or MPL-2.0, if it offers
-one. Any other crate is an error, so that no package lacks a notice.
+one. Any other crate is an error, so that no package lacks a notice. The libraries that Zig adds as it links follow
+at the end.
 """
 
 import json
@@ -19,7 +20,14 @@ SOURCE_ENDINGS = {".rs", ".c", ".h", ".py", ".sh", ".toml", ".yml", ".tpl", ".go
 # librocksdb-sys bundles Snappy, which this build leaves out. RocksDB and its range tree offer the GPL or Apache-2.0,
 # and we take Apache-2.0.
 NOT_APPLICABLE = {"librocksdb-sys": re.compile(r"snappy/.*|rocksdb/COPYING|.*/COPYING\.A?GPLv\d")}
-DEBIANS_MPL = Path("/usr/share/common-licenses/MPL-2.0")
+# What Zig links statically, with the file of its notice in Zig's folder. The programs load the system's glibc.
+TOOLCHAIN = {
+    "libc++, LLVM's C++ library": "lib/libcxx/LICENSE.TXT",
+    "libc++abi, LLVM's C++ runtime": "lib/libcxxabi/LICENSE.TXT",
+    "libunwind, LLVM's unwinder": "lib/libunwind/LICENSE.TXT",
+    "compiler_rt, Zig's runtime": "LICENSE",
+    "musl, from which Zig's runtime has its mathematical functions": "lib/libc/musl/COPYRIGHT",
+}
 RULE = "=" * 100
 
 
@@ -79,7 +87,7 @@ def standard_notice(crate: Crate, known: list[str]) -> str:
             # The MIT licence without a copyright line, as many crates ship it.
             return next(text for text in known if text.startswith("Permission is hereby granted, free of charge"))
         if crate.licence == "MPL-2.0":
-            return DEBIANS_MPL.read_text(encoding="utf-8").strip()
+            return Path(__file__).with_name("MPL-2.0.txt").read_text(encoding="utf-8").strip()
     sys.exit(f"{crate.name} {crate.version} has no licence file; add its licence, {crate.licence}, to {__file__}")
 
 
@@ -94,6 +102,9 @@ def main() -> None:
         if not texts:
             authors = ", ".join(crate.authors) or "its authors"
             users_of_text.setdefault(standard_notice(crate, known), []).append(f"{title}: copyright {authors}")
+    for library, name in TOOLCHAIN.items():
+        text = (Path(sys.argv[1]) / name).read_text(encoding="utf-8").strip()
+        users_of_text.setdefault(text, []).append(library)
     print("hongbao contains the libraries below. Each notice follows the list of the libraries that it belongs to.")
     print("The notices of Rust's standard library are in rust-library-notices.html.")
     for text, users in users_of_text.items():
