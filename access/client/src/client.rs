@@ -1,21 +1,21 @@
 //! The client of the edge. It knows the nodes of all zones, and acts for one user or many.
 //!
-//! If a node is unreachable, silent or busy, the client asks another. A shake is not repeated after a lost
-//! answer, because another node would issue another packet. Instead, the user's next shake goes to the same
-//! node, which resends the lost ticket. The user waits up to 30 seconds for that node while it is busy.
+//! A user stays with one node, and moves if it is unreachable, silent or busy (`route`). A shake is not repeated
+//! after a lost answer, because another node would issue another packet. Instead, the user's next shake goes to the
+//! same node, which resends the lost ticket. The user waits up to 30 seconds for that node while it is busy.
 //!
 //! Invariants: no shake is sent before its user has waited as long as the nodes asked. A ticket opens only
 //! for its user, so an open may be repeated at any node. A download is reported as complete only if the
 //! cluster's key signed its digest.
 
-use std::ops::Range;
+mod call;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use http::StatusCode;
 use http::header::CACHE_CONTROL;
-use http::{Method, StatusCode};
 use serde::Serialize;
 use ticket::control;
 use ticket::countersign::without_countersignature;
@@ -27,72 +27,35 @@ use ticket::seal::Sealed;
 use ticket::sign::{Signature, VerifyingKey};
 use ticket::token;
 use world::Clock;
-use world::net::{Answer, HttpClient, HttpError, NO_STORE, Net};
+use world::net::{Answer, HttpError, NO_STORE, Net};
 
-use crate::decide::{CallError, NodeView, RETRY_AFTER, header, order, pause, read, served};
+use self::call::Call;
+use crate::decide::{CallError, RETRY_AFTER, header, host_and_port, read, served};
+use crate::kept::KeptTickets;
 use crate::priority::Class;
+use crate::route::Nodes;
+use crate::transport::{Connections, Transport};
 use crate::wire::{
-    BEGIN, INTERVAL, ListedPacket, OpenRequest, OpenedPacket, PacketList, Payout, PublicEvent, SESSION_TOKEN,
-    SIGNATURE, ShakeAnswer, ShakeRequest, Shaken, WinLimit, ticket_text,
+    BEGIN, INTERVAL, ListedPacket, OpenRequest, OpenedPacket, PacketList, Payout, PublicAddress, PublicEvent,
+    SESSION_TOKEN, SIGNATURE, ShakeAnswer, ShakeRequest, Shaken, WinLimit, ticket_text,
 };
 
-/// Time that a node has for one answer.
-pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const EVENT: &str = "/v1/event";
+/// A look at no packet. It checks the session, and costs the cluster nothing.
+const CONNECT: &str = "/v1/packets?ids=";
 /// Bytes that one download request asks for, which is one piece at the node. A busy node would not send a
-/// second piece within [`ANSWER_WITHIN`].
+/// second piece in time.
 const RANGE_BYTES: u64 = 64 << 10;
-/// Longest time for which a user waits for a busy node that may hold a lost ticket. A node's level can exclude the same
-/// users for an hour.
-const LOST_TICKET_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Error that makes the client ask another node, because this node's answer is unusable.
 const ELSEWHERE: CallError = CallError::Busy { retry_after: RETRY_AFTER };
-
-/// One request to one node.
-pub struct Request<'a> {
-    pub user: UserId,
-    /// Index of the node among the client's edges.
-    pub node: usize,
-    pub path: &'a str,
-    /// JSON; empty for a `GET`.
-    pub body: Bytes,
-    /// Empty for a call that needs no session.
-    pub token: &'a str,
-    /// Part of a file, for the header `range`.
-    pub range: Option<Range<u64>>,
-}
-
-/// The means by which requests reach the nodes. Implement it to observe or alter every request.
-#[async_trait]
-pub trait Transport: Send {
-    async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError>;
-}
-
-/// One connection to each node, opened when needed.
-pub struct Connections(Vec<HttpClient>);
-
-impl Connections {
-    pub fn new(net: &Arc<dyn Net>, edges: &[String]) -> Connections {
-        Connections(edges.iter().map(|edge| HttpClient::new(Arc::clone(net), edge)).collect())
-    }
-}
-
-#[async_trait]
-impl Transport for Connections {
-    async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError> {
-        let client = &mut self.0[request.node];
-        client.set_bearer((!request.token.is_empty()).then(|| request.token.to_owned()));
-        client.range.clone_from(&request.range);
-        let method = if request.body.is_empty() { Method::GET } else { Method::POST };
-        client.send(method, request.path, request.body.clone(), ANSWER_WITHIN).await
-    }
-}
 
 /// One user's session: everything that a client remembers of a user between two calls.
 #[derive(Clone)]
 pub struct Session {
     /// The user's number, or a stand-in if the token shows none. It spreads users over nodes and links.
     pub user: UserId,
-    /// Index of the node that is asked first, modulo their number. The default spreads users over all nodes.
+    /// Index of the user's own node, modulo the number of the event's addresses, or else of the configured edges. The
+    /// default spreads users over all nodes.
     pub near: usize,
     /// Shows nodes which packets the user has received.
     pub history: Option<String>,
@@ -100,12 +63,25 @@ pub struct Session {
     pub resources: u32,
     /// The limit because of which the last answered shake won no packet.
     pub limit: Option<WinLimit>,
+    /// Tickets of opened packets that a restore could lose. [`Client::packets`] opens those again that were lost.
+    pub kept: KeptTickets,
     token: String,
+    stay: Option<Stay>,
     /// Time that nodes ask users to leave between two shakes.
     interval: Duration,
     /// Uptime before which the user does not shake.
     rests_until: Duration,
     unanswered: Option<LostAnswer>,
+}
+
+/// The node that last served a user.
+#[derive(Clone, Copy)]
+struct Stay {
+    node: usize,
+    /// The user's [`Session::near`] at that time. An app that changes it chooses another node.
+    near: usize,
+    /// The [`Client`]'s count of the lists of addresses at that time. A new list spreads the users anew.
+    lists: u64,
 }
 
 /// A lost answer to a shake. Only the same node can resend that ticket, so the next shake goes there.
@@ -134,7 +110,9 @@ impl Session {
             history: None,
             resources: 0,
             limit: None,
+            kept: KeptTickets::default(),
             token,
+            stay: None,
             interval,
             rests_until,
             unanswered: None,
@@ -144,6 +122,19 @@ impl Session {
     /// Continues with another token of the same user, such as one with a higher allowance.
     pub fn renew(&mut self, token: &str) {
         self.token = token.trim_end().to_owned();
+    }
+
+    /// Returns to the user's own node with the next call.
+    pub fn go_home(&mut self) {
+        self.stay = None;
+    }
+
+    fn stay(&self, lists: u64) -> Option<usize> {
+        self.stay.filter(|stay| stay.near == self.near && stay.lists == lists).map(|stay| stay.node)
+    }
+
+    fn stay_at(&mut self, node: usize, lists: u64) {
+        self.stay = Some(Stay { node, near: self.near, lists });
     }
 
     /// Notes what an answer says about the session. `is_read` is true for a `GET`, which a cache may have answered.
@@ -165,23 +156,20 @@ impl Session {
 /// Client of all nodes, for any number of users, one call at a time.
 pub struct Client<T = Connections> {
     pub transport: T,
-    nodes: Vec<NodeView>,
+    /// The transport of the next second request.
+    spare: Option<T>,
+    sends_second_requests: bool,
+    nodes: Nodes,
+    addresses: Vec<PublicAddress>,
+    /// Number of times that the addresses have changed.
+    lists: u64,
+    /// Id of the active event, as its description last said.
+    event: Option<String>,
     clock: Arc<dyn Clock>,
 }
 
-struct Call<'a> {
-    class: Class,
-    path: &'a str,
-    body: Bytes,
-    /// Time for which the call is retried while its outcome is unknown.
-    patience: Duration,
-    range: Option<Range<u64>>,
-    /// Number of nodes from the user's nearest to the one that is asked first.
-    skip: usize,
-}
-
 impl Client {
-    /// Creates a client for these edge addresses (`host:port`). Include some from each zone.
+    /// Creates a client for these edge addresses (`host:port`): a shared name, or some nodes of each zone.
     ///
     /// For TLS, pass an `AppNet` with the edges' CA. For a cluster with `--insecure`, pass `TcpNet` itself.
     pub fn new(net: Arc<dyn Net>, clock: Arc<dyn Clock>, edges: &[String]) -> Client {
@@ -192,7 +180,38 @@ impl Client {
 impl<T: Transport> Client<T> {
     /// Creates a client for `nodes` nodes that `transport` reaches.
     pub fn over(transport: T, nodes: usize, clock: Arc<dyn Clock>) -> Client<T> {
-        Client { transport, nodes: vec![NodeView::default(); nodes], clock }
+        Client {
+            transport,
+            spare: None,
+            sends_second_requests: true,
+            nodes: Nodes::new(nodes),
+            addresses: Vec::new(),
+            lists: 0,
+            event: None,
+            clock,
+        }
+    }
+
+    /// Sends no second request beside one that waits. A benchmark needs that, since it sets the load itself.
+    #[must_use]
+    pub fn one_request_at_a_time(self) -> Client<T> {
+        Client { sends_second_requests: false, ..self }
+    }
+
+    /// Spreads users over these addresses, and keeps the configured edges as the fallback. [`Client::event`] calls it.
+    pub fn learn(&mut self, addresses: &[PublicAddress]) {
+        if self.addresses == addresses {
+            return;
+        }
+        let node_of = |address: &PublicAddress| {
+            let node = self.transport.add(&host_and_port(&address.url)?)?;
+            Some((node, address.zone))
+        };
+        let listed: Vec<_> = addresses.iter().filter_map(node_of).collect();
+        self.nodes.learn(&listed);
+        self.addresses = addresses.to_vec();
+        self.lists += 1;
+        self.spare = None;
     }
 
     /// Returns how long the user must wait before the next shake.
@@ -200,20 +219,30 @@ impl<T: Transport> Client<T> {
         session.rests_until.saturating_sub(self.clock.uptime())
     }
 
-    /// Returns the active event's name, brand, timetable, limits and terms. It needs no session, and is not
-    /// available over links.
+    /// Returns the active event's name, brand, timetable, limits and terms, and learns its addresses. It needs no
+    /// session, and is not available over links.
     pub async fn event(&mut self) -> Result<PublicEvent, CallError> {
         let mut anonymous = Session::new(String::new());
         // Spreads callers over the nodes, as their numbers spread users.
         anonymous.near = self.clock.now().0 as usize;
         // Nodes admit this call at any level, so it takes the highest class.
-        let call = Call { class: Class::Open, ..Call::to("/v1/event") };
-        self.call(&mut anonymous, call, |answer| match answer {
+        let call = Call { class: Class::Open, ..Call::to(EVENT) };
+        let reading = self.call(&mut anonymous, call, |answer| match answer {
             // During an upgrade, some nodes lack the path.
             Ok(Answer { status: StatusCode::NOT_FOUND, .. }) => Err(ELSEWHERE),
             _ => read(answer),
-        })
-        .await
+        });
+        let event: PublicEvent = reading.await?;
+        self.learn(&event.addresses);
+        self.event.clone_from(&event.id);
+        Ok(event)
+    }
+
+    /// Returns to the user's own node, opens a connection and checks the session. Call it at a random moment shortly
+    /// before a slot. It is not available over links.
+    pub async fn connect(&mut self, session: &mut Session) -> Result<(), CallError> {
+        session.go_home();
+        self.call(session, Call::to(CONNECT), |answer| served(answer).map(drop)).await
     }
 
     /// Shakes once. Returns [`CallError::Busy`] without contacting a node if the user must still wait.
@@ -255,17 +284,22 @@ impl<T: Transport> Client<T> {
         patience: Duration,
     ) -> Result<OpenedPacket, CallError> {
         let body = json(&OpenRequest { ticket: ticket_text(ticket) });
-        self.call(session, Call { class: Class::Open, body, patience, ..Call::to("/v1/open") }, read).await
+        let call = Call { class: Class::Open, body, patience, ..Call::to("/v1/open") };
+        let opened: OpenedPacket = self.call(session, call, read).await?;
+        session.kept.keep(opened.packet, ticket, self.event.as_deref(), self.clock.now());
+        Ok(opened)
     }
 
     /// Lists the packets that the user opened, newest first, starting after `after` if it is given.
+    ///
+    /// The first page also opens again what a restore has lost.
     pub async fn packets(
         &mut self,
         session: &mut Session,
         after: Option<PacketId>,
     ) -> Result<PacketList, CallError> {
         let query = after.map(|packet| format!("?after={packet}")).unwrap_or_default();
-        self.call(session, Call::to(&format!("/v1/packets{query}")), read).await
+        self.list(session, &format!("/v1/packets{query}"), after.is_none()).await
     }
 
     /// Does the same for the active event and the past ones. It is not available over links.
@@ -274,8 +308,60 @@ impl<T: Transport> Client<T> {
         session: &mut Session,
         after: Option<PacketId>,
     ) -> Result<PacketList, CallError> {
-        let after = after.map(|packet| packet.to_string()).unwrap_or_default();
-        self.call(session, Call::to(&format!("/v1/packets?events=all&after={after}")), read).await
+        let last = after.map(|packet| packet.to_string()).unwrap_or_default();
+        self.list(session, &format!("/v1/packets?events=all&after={last}"), after.is_none()).await
+    }
+
+    async fn list(
+        &mut self,
+        session: &mut Session,
+        path: &str,
+        is_first: bool,
+    ) -> Result<PacketList, CallError> {
+        let mut list: PacketList = self.call(session, Call::to(path), read).await?;
+        if is_first {
+            let reopened = self.reopen(session, &list.packets).await;
+            if !reopened.is_empty() {
+                list = self.call(session, Call::to(path), read).await?;
+            }
+            for (packet, _) in session.kept.missing(&list.packets) {
+                // It is on a later page or of a past event, so every list would open it again.
+                if reopened.contains(&packet) {
+                    session.kept.forget(packet);
+                }
+            }
+        }
+        session.kept.hear(&list.packets);
+        Ok(list)
+    }
+
+    /// Checks the kept tickets, and opens again what a restore has lost. Without any, it sends nothing. Call it now and
+    /// then outside slots. It is not available over links.
+    pub async fn recover(&mut self, session: &mut Session) -> Result<(), CallError> {
+        session.kept.expire(self.event.as_deref(), self.clock.now());
+        if session.kept.is_empty() {
+            return Ok(());
+        }
+        let settled = self.look(session, &session.kept.packets()).await?;
+        if !session.kept.missing(&settled).is_empty() {
+            self.packets(session, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Opens the kept packets that a list lacks, and returns those that are opened now.
+    async fn reopen(&mut self, session: &mut Session, listed: &[ListedPacket]) -> Vec<PacketId> {
+        session.kept.expire(self.event.as_deref(), self.clock.now());
+        let mut reopened = Vec::new();
+        for (packet, ticket) in session.kept.missing(listed) {
+            match self.open(session, &ticket, Duration::ZERO).await {
+                Ok(_) => reopened.push(packet),
+                Err(CallError::Refused(refusal)) if !refusal.needs_login() => session.kept.forget(packet),
+                // The next list tries again.
+                Err(_) => break,
+            }
+        }
+        reopened
     }
 
     /// Looks at up to 20 packets of the active event, and returns those that are settled. It costs the cluster far
@@ -286,10 +372,11 @@ impl<T: Transport> Client<T> {
         packets: &[PacketId],
     ) -> Result<Vec<ListedPacket>, CallError> {
         let ids: Vec<String> = packets.iter().map(PacketId::to_string).collect();
-        let path = format!("/v1/packets?ids={}", ids.join(","));
+        let path = format!("{CONNECT}{}", ids.join(","));
         let mut list: PacketList = self.call(session, Call::to(&path), read).await?;
         // Nodes up to version 0.3.0 answer with a list.
         list.packets.retain(|listed| packets.contains(&listed.packet));
+        session.kept.hear(&list.packets);
         Ok(list.packets)
     }
 
@@ -331,7 +418,7 @@ impl<T: Transport> Client<T> {
     ) -> Result<(), CallError> {
         let path = format!("/v1/resources/{}", file.digest);
         // The digest does not tell which node sent damaged bytes, so each node in turn is asked first.
-        for skip in 0..self.nodes.len() {
+        for skip in 0..self.nodes.count() {
             while (content.len() as u64) < file.size_bytes {
                 let start = content.len() as u64;
                 let end = file.size_bytes.min(start + RANGE_BYTES);
@@ -354,71 +441,6 @@ impl<T: Transport> Client<T> {
             content.clear();
         }
         Err(ELSEWHERE)
-    }
-
-    async fn call<A>(
-        &mut self,
-        session: &mut Session,
-        Call { class, path, body, patience, range, skip }: Call<'_>,
-        read: impl Fn(&Result<Answer, HttpError>) -> Result<A, CallError>,
-    ) -> Result<A, CallError> {
-        let until = self.clock.uptime().saturating_add(patience);
-        let mut may_be_done = false;
-        let mut retry_after = RETRY_AFTER;
-        let unanswered = session.unanswered.take_if(|_| class == Class::Shake);
-        let again = unanswered.map(|lost| lost.node);
-        let awaited = unanswered.filter(|lost| self.clock.uptime() < lost.until).map(|lost| lost.node);
-        let silent = unanswered.filter(|lost| lost.is_silent).map(|lost| lost.node);
-        for round in 0.. {
-            let claimed = token::claimed_user(session.token.as_bytes()).unwrap_or(session.user);
-            let priority = class.priority(claimed, self.clock.now());
-            let mut nodes =
-                order(&self.nodes, session.near.wrapping_add(skip), priority, self.clock.uptime());
-            if awaited.is_some_and(|node| !nodes.contains(&node)) {
-                session.unanswered = unanswered;
-                break;
-            }
-            nodes.sort_by_key(|node| Some(*node) != again);
-            for node in nodes {
-                let user = session.user;
-                let is_read = body.is_empty();
-                let body = body.clone();
-                let request = Request { user, node, path, body, token: &session.token, range: range.clone() };
-                let answer = self.transport.send(&request).await;
-                let uptime = self.clock.uptime();
-                self.nodes[node].hear(&answer, uptime);
-                session.hear(&answer, is_read);
-                match read(&answer) {
-                    Err(CallError::Unknown) => {
-                        may_be_done = true;
-                        // Only once in a row: a stalled node must not keep the user from the others.
-                        if class == Class::Shake && silent != Some(node) {
-                            let until = uptime + LOST_TICKET_WAIT_MAX;
-                            session.unanswered = Some(LostAnswer { node, until, is_silent: true });
-                        }
-                    }
-                    outcome if awaited == Some(node) && answer.is_ok() => {
-                        session.unanswered = unanswered.map(|lost| LostAnswer { is_silent: false, ..lost });
-                        return outcome;
-                    }
-                    Err(CallError::Busy { retry_after: asked }) => retry_after = retry_after.max(asked),
-                    settled => return settled,
-                }
-                if may_be_done && until <= uptime {
-                    break;
-                }
-            }
-            let left = until.saturating_sub(self.clock.uptime());
-            let Some(pause) = pause(retry_after, round, session.user, left) else { break };
-            tokio::time::sleep(pause).await;
-        }
-        Err(if may_be_done { CallError::Unknown } else { CallError::Busy { retry_after } })
-    }
-}
-
-impl Call<'_> {
-    fn to(path: &str) -> Call<'_> {
-        Call { class: Class::Other, path, body: Bytes::new(), patience: Duration::ZERO, range: None, skip: 0 }
     }
 }
 

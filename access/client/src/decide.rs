@@ -1,32 +1,31 @@
-//! Decides how a call proceeds: which node to ask, what an answer means, and when to retry.
+//! Decides how a call proceeds: what an answer means, and when to retry. `route` decides which node to ask.
 //!
 //! ```text
 //!   answered, or refused permanently ... done
 //!   busy or unreachable ................ ask the next node
 //!   answer lost, in an open ............ retry until the time is up: every node gives the same result
-//!   answer lost, in another call ....... stop: another node might perform it a second time
+//!   answer lost, in a read ............. ask the next node
+//!   answer lost, in a shake ............ stop: another node would issue another packet
 //! ```
 //! Invariant: a call that may have taken effect never ends as [`CallError::Busy`].
 
 use std::str::FromStr;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName};
+use http::uri::Scheme;
+use http::{HeaderMap, HeaderName, Uri};
 use serde::de::DeserializeOwned;
 use ticket::id::UserId;
 use world::net::{Answer, HttpError};
 use world::rng::mix;
 
-use crate::wire::{ErrorBody, ErrorDetail, LEVEL, UNKNOWN};
+use crate::wire::{ErrorBody, ErrorDetail, UNKNOWN};
 
 /// Minimum pause before a call that no node served is retried.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Number of times that the pause doubles.
 const DOUBLINGS_MAX: u32 = 3;
-/// Time for which a node's level is trusted. After that, a call probes the node again.
-const HEARD_FOR: Duration = Duration::from_secs(1);
-/// Time for which a node that did not answer is asked after all others.
-const AVOIDED_FOR: Duration = Duration::from_secs(5);
+const OVERLOADED: &str = "overloaded";
 
 /// Reason why a call has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,45 +49,25 @@ pub(crate) fn pause(retry_after: Duration, round: u32, user: UserId, left: Durat
     (!left.is_zero()).then(|| (pause + pause * percent as u32 / 100).min(left))
 }
 
-/// State of a node, as its answers and its silence show it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NodeView {
-    /// Lowest priority that it admits, as it last said.
-    level: u16,
-    level_until: Duration,
-    avoided_until: Duration,
-}
-
-impl NodeView {
-    /// Calls that a node would refuse are not worth sending.
-    fn admits(&self, priority: u16, uptime: Duration) -> bool {
-        self.level <= priority || self.level_until <= uptime
-    }
-
-    pub(crate) fn hear(&mut self, answer: &Result<Answer, HttpError>, uptime: Duration) {
-        match answer {
-            Ok(answer) => {
-                let level = header(&answer.headers, LEVEL).unwrap_or(0);
-                let level_until = uptime + HEARD_FOR;
-                let avoided_until = Duration::ZERO;
-                *self = NodeView { level, level_until, avoided_until };
-            }
-            Err(_) => self.avoided_until = uptime + AVOIDED_FOR,
-        }
-    }
-}
-
 pub(crate) fn header<T: FromStr>(headers: &HeaderMap, name: HeaderName) -> Option<T> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
-/// Returns the nodes that would admit a call, in the order in which to ask them. The order starts at `near`
-/// and wraps around. Nodes that recently failed to answer come last.
-pub(crate) fn order(nodes: &[NodeView], near: usize, priority: u16, uptime: Duration) -> Vec<usize> {
-    let around = (0..nodes.len()).map(|step| (near % nodes.len() + step) % nodes.len());
-    let mut order: Vec<usize> = around.filter(|node| nodes[*node].admits(priority, uptime)).collect();
-    order.sort_by_key(|node| uptime < nodes[*node].avoided_until);
-    order
+/// Returns the `host:port` of one of the event's addresses.
+pub(crate) fn host_and_port(url: &str) -> Option<String> {
+    let url: Uri = url.parse().ok()?;
+    let default_port = if url.scheme() == Some(&Scheme::HTTP) { 80 } else { 443 };
+    Some(format!("{}:{}", url.host()?, url.port_u16().unwrap_or(default_port)))
+}
+
+/// Returns true if asking again would not change the answer.
+pub(crate) fn is_final(answer: &Result<Answer, HttpError>) -> bool {
+    matches!(served(answer), Ok(_) | Err(CallError::Refused(_)))
+}
+
+pub(crate) fn is_overloaded(answer: &Answer) -> bool {
+    !answer.status.is_success()
+        && serde_json::from_slice(&answer.body).is_ok_and(|ErrorBody { error }| error.code == OVERLOADED)
 }
 
 /// Parses an answer. A malformed one is [`CallError::Unknown`], because the call may have taken effect.
@@ -122,7 +101,7 @@ mod tests {
     use http::{HeaderValue, StatusCode};
 
     use super::*;
-    use crate::wire::Shaken;
+    use crate::wire::{LEVEL, Shaken};
 
     const BUSY: CallError = CallError::Busy { retry_after: RETRY_AFTER };
 
@@ -161,24 +140,6 @@ mod tests {
             [Err(away), lost()].map(|answer| read::<Shaken>(&answer)),
             [Err(BUSY), Err(CallError::Unknown)]
         );
-    }
-
-    #[test]
-    fn nodes_are_asked_around_from_the_nearest_without_the_busy_and_the_silent_last() {
-        let at = Duration::from_secs(100);
-        let mut nodes = [NodeView::default(); 3];
-        let check = |nodes: &[NodeView], near, after_ms, expected: &[usize]| {
-            assert_eq!(order(nodes, near, 200, at + Duration::from_millis(after_ms)), expected);
-        };
-        check(&nodes, 1, 0, &[1, 2, 0]);
-        check(&nodes, usize::MAX, 0, &[0, 1, 2]);
-        nodes[1].hear(&lost(), at);
-        nodes[2].hear(&answer(503, "", 201), at);
-        check(&nodes, 1, 999, &[0, 1]);
-        check(&nodes, 1, 1_000, &[2, 0, 1]);
-        check(&nodes, 1, 5_000, &[1, 2, 0]);
-        nodes[1].hear(&answer(200, "", 200), at);
-        check(&nodes, 1, 0, &[1, 0]);
     }
 
     #[test]

@@ -24,11 +24,11 @@ use tokio::time::{Instant, timeout};
 use world::UnixMs;
 use world::net::{Answer, HttpError, Net};
 
-use crate::client::{ANSWER_WITHIN, Request, Transport};
 use crate::link::Link;
 use crate::link::pb::reply::Body;
 use crate::link::pb::request::Call;
 use crate::link::pb::{self, Reply};
+use crate::transport::{ANSWER_WITHIN, Request, Transport};
 use crate::wire::{ErrorDetail, INTERVAL, LEVEL, OpenRequest, SESSION_TOKEN, ShakeRequest, date, ticket_of};
 
 /// Least time between two searches for idle links.

@@ -16,7 +16,8 @@ use ticket::seal::{SEALED_LEN, Sealed};
 use world::UnixMs;
 
 pub use self::event::{
-    PublicBrand, PublicEvent, PublicLimits, PublicPrizes, PublicSlot, PublicState, SponsorLink, TermsSection,
+    PublicAddress, PublicBrand, PublicEvent, PublicLimits, PublicPrizes, PublicSlot, PublicState,
+    SponsorLink, TermsSection,
 };
 pub use self::payout::{Confirmation, Payout, UserPurse};
 
@@ -243,6 +244,13 @@ pub struct ErrorDetail {
     pub retry_after_ms: Option<u64>,
 }
 
+impl ErrorDetail {
+    /// Returns true if the call may succeed after the user has logged in again.
+    pub fn needs_login(&self) -> bool {
+        matches!(self.code.as_str(), "unauthorized" | "token_expired")
+    }
+}
+
 /// Writes a ticket as base64url.
 pub fn ticket_text(ticket: &Sealed) -> String {
     URL_SAFE_NO_PAD.encode_to_string(ticket)
@@ -258,11 +266,11 @@ pub fn date(at: UnixMs) -> Option<Timestamp> {
     Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()
 }
 
-fn write_ticket<S: Serializer>(ticket: &Sealed, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn write_ticket<S: Serializer>(ticket: &Sealed, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&ticket_text(ticket))
 }
 
-fn read_ticket<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Sealed, D::Error> {
+pub(crate) fn read_ticket<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Sealed, D::Error> {
     ticket_of(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("the text is not a ticket"))
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use access_client::wire::{OpenedPacket, Shaken, WonPacket};
+use access_client::wire::{OpenedPacket, PublicAddress, Shaken, WonPacket};
 use access_client::{CallError, Client, Connections, Links, Request, Session, Transport, read};
 use async_trait::async_trait;
 use hdrhistogram::Histogram;
@@ -20,9 +20,9 @@ use ticket::digest::Digest;
 use ticket::id::{PacketId, UserId};
 use ticket::seal::Sealed;
 use ticket::sign::VerifyingKey;
-use world::Clock;
 use world::net::{Answer, HttpError, Net};
 use world::rng::{Seed, Stream};
+use world::{Clock, ZoneId};
 
 use super::device_faults::{CrashChance, DeviceFaults};
 use super::probe::Witnesses;
@@ -63,6 +63,11 @@ pub struct CrowdOptions {
     /// True if the pauses between shakes are random, as between independent users. Otherwise they are equal.
     pub arrives_at_random: bool,
     pub edges: Vec<String>,
+    /// The zone of each edge, as the event's addresses tell it. If empty, users know only the configured edges.
+    pub zones: Vec<ZoneId>,
+    /// True if users stay at the node to which they have moved, as phones do within a slot. Otherwise each shake begins
+    /// at the user's own node, so that a node that is back gets users again.
+    pub stays: bool,
     /// The same nodes' addresses for long links. If empty, users use HTTP.
     pub links: Vec<String>,
     /// For each edge, the address to which a balancer routes its opens over HTTP. If empty, the edges open.
@@ -145,7 +150,8 @@ struct Devices {
     options: Arc<CrowdOptions>,
     net: Arc<dyn Net>,
     connections: Box<dyn Transport>,
-    fate: Stream,
+    /// `None` in a spare, over which no request arrives twice.
+    fate: Option<Stream>,
     sent_twice: u64,
     told_otherwise: u64,
 }
@@ -157,6 +163,12 @@ impl CrowdOptions {
         } else {
             Box::new(Links::new(net, &self.links))
         }
+    }
+
+    fn addresses(&self) -> Vec<PublicAddress> {
+        let address =
+            |(edge, zone): (_, &ZoneId)| PublicAddress { url: format!("https://{edge}"), zone: Some(*zone) };
+        self.edges.iter().zip(&self.zones).map(address).collect()
     }
 
     /// Returns the request as a balancer forwards it. The openers are numbered after the edges.
@@ -171,9 +183,9 @@ impl CrowdOptions {
 impl Transport for Devices {
     async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError> {
         let request = &self.options.routed(request);
-        let twice = self.options.faults.is_sent_twice(&mut self.fate);
+        let twice = self.fate.as_mut().is_some_and(|fate| self.options.faults.is_sent_twice(fate));
         let mut other = twice.then(|| self.options.connections(&self.net));
-        let log = self.options.log.as_deref().filter(|_| !request.path.starts_with("/v1/resources"));
+        let log = self.options.log.as_deref().filter(|_| matches!(request.path, "/v1/shake" | "/v1/open"));
         let one = logged(log, &mut *self.connections, request);
         let Some(other) = &mut other else { return one.await };
         let (one, other) = tokio::join!(one, logged(log, &mut **other, request));
@@ -181,6 +193,31 @@ impl Transport for Devices {
         let told = (read::<OpenedPacket>(&one), read::<OpenedPacket>(&other));
         self.told_otherwise += u64::from(matches!(told, (Ok(one), Ok(other)) if one != other));
         one.or(other)
+    }
+
+    fn add(&mut self, address: &str) -> Option<usize> {
+        self.options.edges.iter().position(|edge| edge == address)
+    }
+
+    fn spare(&mut self) -> Option<Devices> {
+        self.options.links.is_empty().then(|| Devices::new(&self.options, &self.net, None))
+    }
+
+    fn adopt(&mut self, spare: Devices, _: usize) {
+        self.connections = spare.connections;
+    }
+}
+
+impl Devices {
+    fn new(options: &Arc<CrowdOptions>, net: &Arc<dyn Net>, fate: Option<Stream>) -> Devices {
+        Devices {
+            options: Arc::clone(options),
+            net: Arc::clone(net),
+            connections: options.connections(net),
+            fate,
+            sent_twice: 0,
+            told_otherwise: 0,
+        }
     }
 }
 
@@ -242,17 +279,13 @@ impl Crowd {
         let stop = Arc::new(AtomicBool::new(false));
         let mut workers = Vec::new();
         for number in 0..options.workers {
-            let devices = Devices {
-                options: Arc::clone(&options),
-                net: Arc::clone(net),
-                connections: options.connections(net),
-                fate: Seed::from_number(options.seed).stream(FATES + number as u64),
-                sent_twice: 0,
-                told_otherwise: 0,
-            };
+            let fate = Seed::from_number(options.seed).stream(FATES + number as u64);
+            let devices = Devices::new(&options, net, Some(fate));
+            let mut client = Client::over(devices, options.edges.len(), Arc::clone(clock));
+            client.learn(&options.addresses());
             let worker = Worker {
                 options: Arc::clone(&options),
-                client: Client::over(devices, options.edges.len(), Arc::clone(clock)),
+                client,
                 clock: Arc::clone(clock),
                 chance: Seed::from_number(options.seed).stream(number as u64),
                 tokens: Arc::clone(&tokens),
@@ -340,6 +373,9 @@ impl Worker {
         if let Some(token) = self.options.logins.as_ref().and_then(|logins| logins.next_token(user)) {
             session.renew(&token);
         }
+        if !self.options.stays {
+            session.go_home();
+        }
         if user.checked_rem(self.options.greedy_one_in) == Some(0) {
             // Somewhere else each time: no node remembers how much they have already.
             session.near = self.chance.random_range(0..self.options.edges.len());
@@ -354,7 +390,13 @@ impl Worker {
             }
         }
         let started = self.clock.uptime();
-        let shaken = match self.client.shake(session).await {
+        let mut answer = self.client.shake(session).await;
+        if self.options.stays && matches!(answer, Err(CallError::Unknown)) {
+            // The JavaScript client does this by itself when a connection is dropped.
+            tokio::time::sleep(self.client.rest(session)).await;
+            answer = self.client.shake(session).await;
+        }
+        let shaken = match answer {
             Ok(shaken) => shaken,
             // The user rests, as nodes ask.
             Err(CallError::Busy { .. }) => return,
@@ -371,7 +413,11 @@ impl Worker {
         tracing::debug!(user, %outcome, "shake");
         match shaken {
             Shaken::Packet(WonPacket { ticket, .. }) => self.open(user, session, &ticket).await,
-            Shaken::Closed { .. } => tokio::time::sleep(LOOK_AGAIN_AFTER).await,
+            Shaken::Closed { .. } => {
+                // An app connects to its own node again before a slot.
+                session.go_home();
+                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            }
             _ => {}
         }
     }

@@ -1,10 +1,14 @@
 //! The client against nodes that answer by a script.
 
+mod silence;
+
+use async_trait::async_trait;
 use http::{HeaderMap, StatusCode};
 use ticket::seal::SEALED_LEN;
 use world::clock::ManualClock;
 
 use super::*;
+use crate::Request;
 
 /// Nodes that answer by a script, each after a second.
 struct Scripted {
@@ -108,7 +112,7 @@ async fn a_lost_ticket_is_awaited_at_a_busy_node_for_a_while_and_not_at_a_dead_o
         // The node tells another user its level.
         let headers = HeaderMap::from_iter([(crate::wire::LEVEL, level.into())]);
         let told = Answer { status: StatusCode::OK, headers, body: Bytes::new() };
-        client.nodes[0].hear(&Ok(told), client.clock.uptime());
+        client.nodes.hear(0, &Ok(told), client.clock.uptime());
         for script in then {
             client.transport.answers[0] = script;
             if let Err(CallError::Busy { retry_after }) = client.shake(&mut session).await {

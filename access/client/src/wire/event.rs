@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use ticket::money::Fen;
-use world::UnixMs;
+use world::{UnixMs, ZoneId};
 
 use super::{read_date, write_date};
 
@@ -27,6 +27,9 @@ pub struct PublicEvent {
     /// The address that signs `wx.config`, if the page uses WeChat's JS-SDK.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wx_config_url: Option<String>,
+    /// The addresses over which clients spread. Empty unless the operator has declared some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<PublicAddress>,
     pub brand: PublicBrand,
     /// `None` unless the organiser publishes terms.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -36,6 +39,16 @@ pub struct PublicEvent {
     pub limits: PublicLimits,
     /// By language, `zh` and `en`. Empty unless the organiser publishes terms.
     pub terms: BTreeMap<String, Vec<TermsSection>>,
+}
+
+/// An address at which phones can shake and open.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublicAddress {
+    /// Scheme, host and port, without a path: `https://a1.example.org`.
+    pub url: String,
+    /// The zone of its node; `None` if the address leads to several nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<ZoneId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -221,6 +221,7 @@ impl Stage {
             Arc::clone(&self.clock),
             std::slice::from_ref(&node.edge),
         )
+        .one_request_at_a_time()
     }
 
     pub fn tokens(&self, users: Range<u64>) -> Vec<String> {

@@ -55,7 +55,8 @@ async fn run_in(dir: &Path, args: &WinArgs, format: Format) -> Result<()> {
     let began = Instant::now();
     let mut workers = JoinSet::new();
     for (worker, node) in (0..args.connections).zip(cluster.nodes.iter().cycle()) {
-        let mut client = Client::new(Arc::clone(&net), Arc::clone(&clock), std::slice::from_ref(&node.edge));
+        let mut client = Client::new(Arc::clone(&net), Arc::clone(&clock), std::slice::from_ref(&node.edge))
+            .one_request_at_a_time();
         let numbers = (u64::from(worker)..args.users).step_by(args.connections as usize);
         let users = Arc::clone(&users);
         let tally = Arc::clone(&tally);
