@@ -9,6 +9,10 @@ export interface HttpRequest {
   timeoutMs: number;
   /** True if the request should outlive the page. A request function may ignore it. */
   keepalive?: boolean;
+  /** Requests to one address should share a connection only if this number is the same. A request function may ignore it. */
+  connection?: number;
+  /** Resolves once the client no longer waits for the answer. A request function should then cancel the request. */
+  abandoned?: Promise<void>;
 }
 
 export interface HttpResponse {
@@ -22,10 +26,12 @@ export interface Clock {
   now(): number;
   sleep(ms: number): Promise<void>;
   random(): number;
+  /** Starts a timer that runs beside a request, and returns a function that cancels it. The default is `setTimeout`. */
+  after?(ms: number, wake: () => void): () => void;
 }
 
 export interface Options {
-  /** Your balancer's address, or some nodes of each zone. */
+  /** The shared address, or some nodes of each zone. After `event()`, they are the fallback for the event's addresses. */
   edges: string[];
   /** Sends one request. It must resolve to null if no answer came in time: a rejection counts as a bug, and is not retried. */
   request(request: HttpRequest): Promise<HttpResponse | null>;
@@ -46,6 +52,16 @@ export interface Look {
   kind?: 'logo' | 'picture' | 'video';
 }
 
+/** The ticket of a packet that is opened, and that a restore of the cluster could still lose. */
+export interface KeptTicket {
+  /** The packet's id. */
+  id: string;
+  ticket: string;
+  /** The time of the open. */
+  at: number;
+  event?: string;
+}
+
 /** The session, and the last packet. `ticket` is set until that packet is opened. */
 export interface State extends Look {
   token?: string;
@@ -53,6 +69,18 @@ export interface State extends Look {
   userClaims?: string[];
   history?: string;
   ticket?: string;
+  /** Up to 20, oldest first. */
+  opened?: KeptTicket[];
+  /** A fraction that picks the user's own node among the addresses. */
+  near?: number;
+  /** The address that last served the user. */
+  edge?: string;
+}
+
+/** An address at which phones shake and open. One without a zone leads to several nodes. */
+export interface Address {
+  url: string;
+  zone?: string;
 }
 
 export interface Slot {
@@ -85,6 +113,7 @@ export interface PublicEvent {
   login_url?: string;
   /** The address that signs `wx.config`, if the cluster uses WeChat's JS-SDK. */
   wx_config_url?: string;
+  addresses?: Address[];
   prizes?: Prizes;
   brand: {
     /** Without it, users shake. */
@@ -221,7 +250,7 @@ export class Refusal extends Error {
   needsLogin: boolean;
 }
 
-/** One user's client. Calls with `onRetry` retry until the outcome is certain; the others ask each edge once. */
+/** One user's client. Calls with `onRetry` retry until the outcome is certain; the others make one round of the edges. */
 export class Client {
   constructor(options: Options);
   readonly state: Readonly<State>;
@@ -237,7 +266,7 @@ export class Client {
   expiresAt(): number | undefined;
   /** Returns the nodes' time. Count down by it, because phones' clocks are often wrong. */
   now(): number;
-  /** Returns the event's name, brand, timetable, limits and terms. It needs no token. */
+  /** Returns the event's name, brand, timetable, limits and terms, and learns its addresses. It needs no token. */
   event(): Promise<PublicEvent>;
   /** Shakes as soon as the node allows it. While a packet is unopened, it returns that packet. */
   shake(onRetry?: OnRetry): Promise<Shaken>;
@@ -245,11 +274,13 @@ export class Client {
   restMs(): number;
   /** Opens the packet that was won. */
   open(onRetry?: OnRetry, attribution?: Attribution): Promise<OpenedPacket>;
-  /** Lists opened packets, newest first. If the node holds an unopened one, it sets `state.ticket`. */
+  /** Lists opened packets, newest first, and opens again what a restore has lost. If the node holds an unopened one, it sets `state.ticket`. */
   packets(query?: { after?: string; events?: 'all' }): Promise<PacketList>;
   /** Returns those of up to 20 opened packets that are settled. Use it after an open: it costs far less than a list. */
   look(ids: string[]): Promise<ListedPacket[]>;
-  /** Opens a connection and checks the session. The node asks no other. */
+  /** Checks the kept tickets, and opens again what a restore has lost. Without any, it sends nothing. Call it outside slots. */
+  recover(): Promise<void>;
+  /** Returns to the user's own node, opens a connection and checks the session. The node asks no other. */
   connect(): Promise<void>;
   payout(): Promise<Payout>;
   /** Asks for the payment. It makes no WeChat bill unless `wechat` can confirm it. After `slow`, call it again later. */

@@ -1,19 +1,25 @@
 // The client of hongbao's API for apps. hongbao.d.ts documents what it exports.
 //
-// Invariants: a ticket is saved before the caller hears of it, and stays until an open has a final answer. No shake is
-// sent before the time that nodes ask for. No WeChat bill is made unless the app can confirm it. No answer changes whose
-// session it is.
+// Invariants: a ticket is saved before the caller hears of it, and stays until no restore can lose its open. No shake is
+// sent before the time that nodes ask for, or beside another. No WeChat bill is made unless the app can confirm it. No
+// answer changes whose session it is.
 //
-// Except in `fetchRequest`, it needs only ECMAScript 2019 and `setTimeout`, so it also runs in a mini program.
+// The rules for choosing a node and for keeping tickets are those of the Rust client, in route.rs and kept.rs.
+//
+// Except in `fetchRequest`, it needs only ECMAScript 2019 and timers, so it also runs in a mini program.
 
 /** @import * as Api from './hongbao.js' */
 /** @typedef {{ json: any, headers: Record<string, string> }} Answer */
-/** @typedef {{ url: string, level: number, levelAt: number }} Edge */
+/** @typedef {{ url: string, zone?: string, connection: number, level: number, levelAt: number, avoidedAt: number }} Edge */
+/** @typedef {{ path: string, body?: object }} Call */
 
 const EVENT = 'v1/event';
 const SHAKE = 'v1/shake';
 const OPEN = 'v1/open';
 const PAYOUT = 'v1/payout';
+const LIST = 'v1/packets';
+/** A look at no packet. It checks the session, and costs the cluster nothing. */
+const CONNECT = 'v1/packets?ids=';
 const HEADERS_READ = ['date', 'cache-control', 'session-token', 'hongbao-level', 'hongbao-interval-ms', 'hongbao-begin-in-ms'];
 
 const TIMEOUT_MS = 10000;
@@ -23,9 +29,20 @@ const RETRY_MAX_MS = 10000;
 const INTERVAL_MIN_MS = 500;
 /** Time for which a node's level is obeyed. */
 const LEVEL_VALID_MS = 1000;
-/** Limits on waiting for a node that may hold a lost ticket: in time if it is busy, in attempts if it is silent. */
+/** Waits after which a second request goes to another zone: the same open, a probe beside a shake, or the same read. */
+const SECOND_AFTER_MS = { open: 300, shake: 1000, read: 2000 };
+/** A node is silent if it has not answered this long after the second request was answered. */
+const OVERTAKEN_BY_MS = 100;
+/** Time for which a sign of overload holds second requests back. */
+const OVERLOAD_FOR_MS = 5000;
+/** Time for which a node that has failed is asked after all others. */
+const AVOIDED_FOR_MS = 5000;
+const ADDRESSES_PER_ROUND = 3;
+/** Longest wait for a busy node that may hold a lost ticket. */
 const LOST_WAIT_MAX_MS = 30000;
-const LOST_ANSWERS_MAX = 3;
+/** Limits on the tickets of opened packets: one page of a list, and a week. */
+const KEPT_TICKETS_MAX = 20;
+const KEPT_FOR_MS = 7 * 24 * 3600000;
 const ORDER_WITHIN_MS = 30000;
 /** The window for connecting before a slot. Balancers commonly close a connection after an idle minute. */
 const CONNECT_EARLIEST_MS = 55000;
@@ -60,22 +77,136 @@ export class Refusal extends Error {
   }
 }
 
+/** The addresses that a client knows, and the order in which it asks them. */
+class Edges {
+  /**
+   * @param {string[]} urls
+   * @param {number} near A fraction that picks the user's own node.
+   * @param {Api.Clock} clock
+   */
+  constructor(urls, near, clock) {
+    this.near = near;
+    this.clock = clock;
+    /** @type {Edge[]} The event's addresses, the user's own first. */
+    this.listed = [];
+    /** @type {Edge[]} */
+    this.configured = [];
+    this.configured = this.fromOwn(urls.map((url) => this.edgeAt(url)));
+    this.description = '[]';
+    this.overloadedAt = -Infinity;
+  }
+
+  /** @returns {Edge} */
+  edgeAt(/** @type {string} */ address) {
+    const url = address.replace(/\/?$/, '/');
+    const known = [...this.listed, ...this.configured].find((edge) => edge.url === url);
+    return known || { url, connection: 0, level: 0, levelAt: 0, avoidedAt: -Infinity };
+  }
+
+  /** @param {Edge[]} edges */
+  fromOwn(edges) {
+    const own = Math.floor(this.near * edges.length);
+    return [...edges.slice(own), ...edges.slice(0, own)];
+  }
+
+  /**
+   * Takes the event's addresses. Returns false if they are the known ones.
+   * @param {Api.Address[]} addresses
+   */
+  learn(addresses) {
+    if (JSON.stringify(addresses) === this.description) return false;
+    this.description = JSON.stringify(addresses);
+    const edges = this.fromOwn(addresses.map(({ url, zone }) => Object.assign(this.edgeAt(url), { zone })));
+    // Each user has an order of their own, so that the users of a lost node spread over all others.
+    this.listed = sortedBy(edges, (edge) => (edge === edges[0] ? -1 : this.clock.random()));
+    return true;
+  }
+
+  /**
+   * Returns the edges of a round: the user's, one of each other zone, and the configured ones. Failed ones come last.
+   * @param {string} [stay] The address that last served the user.
+   * @param {number} [pausedMs] The pause since the last round, through which its failures are remembered.
+   */
+  round(stay, pausedMs = 0) {
+    const stayFirst = (/** @type {Edge[]} */ edges) => sortedBy(edges, (edge) => Number(edge.url !== stay));
+    /** @type {Map<string | Edge, number>} */
+    const turns = new Map();
+    const listed = sortedBy(stayFirst(this.listed), (edge) => {
+      const turn = turns.get(edge.zone || edge) || 0;
+      turns.set(edge.zone || edge, turn + 1);
+      return turn;
+    });
+    const all = stayFirst([...new Set([...listed, ...this.configured])]);
+    const ranked = sortedBy(all, (edge) => Number(this.since(edge.avoidedAt) < AVOIDED_FOR_MS + pausedMs));
+    let addresses = 0;
+    return ranked.filter((edge) => this.configured.includes(edge) || ++addresses <= ADDRESSES_PER_ROUND);
+  }
+
+  /** @param {Edge} edge */
+  avoid(edge) {
+    edge.avoidedAt = this.clock.now();
+  }
+
+  overloadLeftMs() {
+    return Math.max(0, OVERLOAD_FOR_MS - this.since(this.overloadedAt));
+  }
+
+  /**
+   * Returns the time since a moment. A clock that was set back must not cause a long wait.
+   * @param {number} moment
+   */
+  since(moment) {
+    return Math.abs(this.clock.now() - moment);
+  }
+}
+
+/** The requests and timers of one attempt, which end together. */
+class Race {
+  /** @param {Api.Clock} clock */
+  constructor(clock) {
+    this.clock = clock;
+    this.isOver = false;
+    /** @type {(() => void)[]} */
+    this.cancels = [];
+    /** @type {Promise<void>} */
+    this.over = new Promise((resolve) => this.cancels.push(resolve));
+  }
+
+  /**
+   * Waits, and never returns if the race ends meanwhile.
+   * @param {number} ms
+   * @returns {Promise<void>}
+   */
+  wait(ms) {
+    return new Promise((wake) => this.cancels.push(this.clock.after ? this.clock.after(ms, wake) : startTimer(ms, wake)));
+  }
+
+  end() {
+    this.isOver = true;
+    for (const cancel of this.cancels) cancel();
+  }
+}
+
 /** @implements {Api.Client} */
 export class Client {
   /** @param {Api.Options} options */
   constructor(options) {
     if (!Array.isArray(options.edges) || !options.edges.length) throw new TypeError('edges must list an address');
-    const { token, userClaims, history, ticket, sponsor, page, kind } = options.saved || {};
+    const { token, userClaims, history, ticket, sponsor, page, kind, opened, edge, near } = options.saved || {};
     this.options = options;
     this.clock = options.clock || DEVICE_CLOCK;
+    this.edges = new Edges(options.edges, near === undefined ? this.clock.random() : near, this.clock);
     /** @type {Api.State} */
-    this.state = { token, userClaims, history, ticket, sponsor, page, kind };
+    this.state = { token, userClaims, history, ticket, sponsor, page, kind, opened, edge, near: this.edges.near };
     this.resources = 0;
-    this.edges = options.edges.map((url) => ({ url: url.replace(/\/?$/, '/'), level: 0, levelAt: 0 }));
-    /** The edge that gets all calls until it fails. */
-    this.edge = this.edges[Math.floor(this.clock.random() * this.edges.length)];
-    /** @type {{ edge: Edge, since: number, answers: number } | undefined} The shake whose answer was lost. */
+    /** @type {{ edge: Edge, since: number } | undefined} The shake whose answer was lost. */
     this.lost = undefined;
+    /** @type {Promise<unknown> | undefined} The decision whether to leave a node that was overtaken. */
+    this.judging = undefined;
+    /** @type {string | undefined} */
+    this.eventId = undefined;
+    /** The number of changes of user. An answer to an earlier user must not reach the state. */
+    this.users = 0;
     /** @type {number | undefined} The lead of the nodes' clock over the device's. */
     this.aheadMs = undefined;
     this.intervalMs = INTERVAL_MIN_MS;
@@ -92,8 +223,12 @@ export class Client {
     // The last user's session must not stand in for a token that cannot be sent.
     const token = fitsHeader(text.trim()) ? originalOf(text.trim()) : undefined;
     if (token === originalOf(this.state.token || '')) return;
-    if (token && this.userOf(token) === 'same') this.update({ token, userClaims: this.userClaims() });
-    else this.update({ token, userClaims: undefined, history: undefined, ticket: undefined });
+    if (token && this.userOf(token) === 'same') {
+      this.update({ token, userClaims: this.userClaims() });
+    } else {
+      this.users += 1;
+      this.update({ token, userClaims: undefined, history: undefined, ticket: undefined, opened: undefined });
+    }
     this.hasHeldTicket = Boolean(this.state.ticket);
   }
 
@@ -127,7 +262,15 @@ export class Client {
   }
 
   async event() {
-    return (await this.askEach(EVENT)).json;
+    const event = await this.read(EVENT);
+    this.eventId = event.id;
+    const hadAddresses = this.edges.listed.length > 0;
+    if (this.edges.learn(event.addresses || [])) {
+      // A new list spreads the users anew. The first one may name the node of the last run.
+      const staysOn = !hadAddresses && this.edges.listed.some(({ url }) => url === this.state.edge);
+      if (!staysOn) this.update({ edge: undefined });
+    }
+    return event;
   }
 
   /** @type {Api.Client['shake']} */
@@ -143,47 +286,72 @@ export class Client {
   }
 
   restMs() {
-    return Math.max(0, this.intervalMs - this.since(this.shakenAt));
+    return Math.max(0, this.intervalMs - this.edges.since(this.shakenAt));
   }
 
   /** @type {Api.Client['open']} */
   async open(onRetry, { channel, first } = {}) {
     const { ticket } = this.state;
     if (!ticket) throw new Error('there is no packet to open: shake first');
-    const answer = await this.retry(() => this.send(this.edge, OPEN, { ticket, channel, first }), onRetry);
-    const isFinal = !(answer instanceof Refusal && answer.needsLogin);
-    if (isFinal && this.state.ticket === ticket) this.update({ ticket: undefined });
-    return served(answer).json;
+    const answer = await this.retry({ path: OPEN, body: { ticket, channel, first } }, onRetry);
+    const isHeld = this.state.ticket === ticket;
+    if (answer instanceof Refusal) {
+      if (isHeld && !answer.needsLogin) this.update({ ticket: undefined });
+      throw answer;
+    }
+    const latest = { id: answer.json.packet_id, ticket, at: this.now(), event: this.eventId };
+    if (isHeld) this.update({ ticket: undefined, opened: [...(this.state.opened || []), latest].slice(-KEPT_TICKETS_MAX) });
+    return answer.json;
   }
 
   /** @type {Api.Client['packets']} */
   async packets({ after, events } = {}) {
     const query = [after && `after=${encodeURIComponent(after)}`, events && `events=${events}`].filter(Boolean).join('&');
-    const { json } = await this.askEach(query ? `v1/packets?${query}` : 'v1/packets');
+    const path = query ? `${LIST}?${query}` : LIST;
+    const { users } = this;
+    // An open that ends while the list is under way may be missing from it.
+    const expected = after ? [] : this.keptTickets();
+    let list = await this.read(path);
+    const reopened = await this.reopen(missingFrom(list.packets, expected));
+    if (reopened.length) {
+      list = await this.read(path);
+      // These are on a later page or of a past event, so every list would open them again.
+      this.forgetTickets(({ id }) => missingFrom(list.packets, reopened).some((missing) => missing.id === id));
+    }
+    this.forgetReleased(list.packets);
     // Once this client has held a ticket, the list may be older than that ticket's open.
-    if (json.won && !this.hasHeldTicket && !this.shaking) this.hold(json.won);
-    return json;
+    if (list.won && !this.hasHeldTicket && !this.shaking && users === this.users) this.hold(list.won);
+    return list;
   }
 
   /** @type {Api.Client['look']} */
   async look(ids) {
     /** @type {Api.PacketList} Nodes up to version 0.3.0 answer with a list. */
-    const list = (await this.askEach(`v1/packets?ids=${ids.map(encodeURIComponent).join()}`)).json;
+    const list = await this.read(CONNECT + ids.map(encodeURIComponent).join());
+    this.forgetReleased(list.packets);
     return list.packets.filter((packet) => ids.includes(packet.packet_id));
   }
 
+  async recover() {
+    const expected = this.keptTickets();
+    if (!expected.length) return;
+    const settled = await this.look(expected.map(({ id }) => id));
+    if (missingFrom(settled, expected).length) await this.packets();
+  }
+
   async connect() {
-    await this.look([]);
+    if (this.state.edge) this.update({ edge: undefined });
+    await this.read(CONNECT);
   }
 
   payout() {
-    return this.tellPayout(this.askEach(PAYOUT));
+    return this.tellPayout(this.ask({ path: PAYOUT }));
   }
 
   /** @type {Api.Client['withdraw']} */
   async withdraw(wechat, onRetry) {
     /** @param {object} [body] */
-    const call = (body) => this.tellPayout(this.retry(() => this.send(this.edge, PAYOUT, body), onRetry));
+    const call = (body) => this.tellPayout(this.retry({ path: PAYOUT, body }, onRetry));
     let payout = await call();
     // A bill that nobody confirms holds the money until it expires.
     if (payout.needs_withdrawal && !(wechat && (await wechat.canConfirm()))) return 'cannot_confirm';
@@ -199,12 +367,12 @@ export class Client {
     if (!confirmation) return 'requested';
     const dialogue = await wechat.confirm(confirmation);
     // This makes a payer ask WeChat Pay at once. It is not retried, since a late one could order a further bill.
-    if (dialogue === 'shown') await this.send(this.edge, PAYOUT, {});
+    if (dialogue === 'shown') await this.send(this.currentEdge(), { path: PAYOUT, body: {} });
     return dialogue;
   }
 
   async manifest() {
-    const { json, headers } = await this.askEach('v1/resources/manifest');
+    const { json, headers } = served(await this.ask({ path: 'v1/resources/manifest' }));
     return { manifest: json, beginInMs: Number(headers['hongbao-begin-in-ms']) || 0 };
   }
 
@@ -220,7 +388,7 @@ export class Client {
 
   /** Sends a count. It bypasses `send`, so that its answer changes neither the edge nor the pace of shakes. */
   async count(/** @type {string} */ path, /** @type {object} */ fields) {
-    const url = this.edge.url + path;
+    const url = this.currentEdge().url + path;
     const body = JSON.stringify(fields);
     try {
       await this.options.request({ method: 'POST', url, headers: {}, body, timeoutMs: TIMEOUT_MS, keepalive: true });
@@ -241,6 +409,45 @@ export class Client {
     this.update({ ticket, history, sponsor, page, kind });
   }
 
+  /** Returns the kept tickets, without those that are too old or of another event than the active one. */
+  keptTickets() {
+    const active = this.eventId;
+    this.forgetTickets(({ at, event }) => Math.abs(this.now() - at) >= KEPT_FOR_MS || Boolean(event && active && event !== active));
+    return this.state.opened || [];
+  }
+
+  /** @param {(opened: Api.KeptTicket) => boolean} isDone */
+  forgetTickets(isDone) {
+    const { opened = [] } = this.state;
+    if (opened.some(isDone)) this.update({ opened: opened.filter((one) => !isDone(one)) });
+  }
+
+  /**
+   * A release is logged outside the cluster before the books show it, so no restore loses that packet.
+   * @param {Api.ListedPacket[]} packets
+   */
+  forgetReleased(packets) {
+    const isDone = (/** @type {Api.ListedPacket} */ packet) => packet.paid_fen !== undefined || packet.state === 'rejected';
+    this.forgetTickets(({ id }) => packets.some((packet) => packet.packet_id === id && isDone(packet)));
+  }
+
+  /**
+   * Opens tickets again, and returns those that opened. After a failure that may pass, the next list tries again.
+   * @param {Api.KeptTicket[]} lost
+   */
+  async reopen(lost) {
+    const reopened = [];
+    for (const one of lost) {
+      // The user may have changed.
+      if (!this.keptTickets().includes(one)) continue;
+      const answer = await this.ask({ path: OPEN, body: { ticket: one.ticket } });
+      if (!(answer instanceof Refusal)) reopened.push(one);
+      else if (answer.retryable || answer.needsLogin) break;
+      else this.forgetTickets((other) => other === one);
+    }
+    return reopened;
+  }
+
   /**
    * Passes the user's money to `onPayout`, unless a later call has overtaken this one.
    * @param {Promise<Answer | Refusal>} call
@@ -258,8 +465,10 @@ export class Client {
   async shakeUntilAnswered(onRetry) {
     const restMs = this.restMs();
     if (restMs > 0) await this.clock.sleep(restMs);
-    for (let edgesLeft = this.edges.length - 1; ; ) {
-      const { json } = served(await this.retry(() => this.sendShake(), onRetry));
+    for (let edgesLeft = this.edges.round().length - 1; ; ) {
+      const { users } = this;
+      const body = { history: this.state.history, resources: this.resources };
+      const { json } = served(await this.retry({ path: SHAKE, body }, onRetry));
       // A node throttles before it looks for a lost ticket.
       if (json.outcome === 'throttled') {
         await this.clock.sleep(json.retry_after_ms);
@@ -267,63 +476,164 @@ export class Client {
       }
       this.lost = undefined;
       this.shakenAt = this.clock.now();
+      if (users !== this.users) continue;
       if (json.outcome === 'packet') this.hold(json);
       const cannotIssue = json.outcome === 'closed' && !json.reason;
       if (!cannotIssue || edgesLeft === 0) return json;
       edgesLeft -= 1;
-      this.leave(this.edge);
+      this.edges.avoid(this.edges.edgeAt(this.state.edge || ''));
     }
   }
 
-  /** Sends one shake. After a lost answer it asks the same node, because no other can resend that ticket. */
-  async sendShake() {
-    const isAwaited = this.lost && this.lost.answers < LOST_ANSWERS_MAX && this.since(this.lost.since) < LOST_WAIT_MAX_MS;
-    const attempt = (isAwaited && this.lost) || { edge: this.edge, since: this.clock.now(), answers: 0 };
-    this.edge = attempt.edge;
-    const answer = await this.send(attempt.edge, SHAKE, { history: this.state.history, resources: this.resources });
-    if (answer instanceof Refusal && answer.code === 'no_answer') this.lost = { ...attempt, answers: attempt.answers + 1 };
-    return answer;
-  }
-
   /**
-   * Repeats a call until its outcome is certain. The pauses grow, and vary so that a crowd does not return as one.
-   * @param {() => Promise<Answer | Refusal>} call
+   * Repeats rounds until a call's outcome is certain. The pauses grow, and vary so that a crowd does not return as one.
+   * @param {Call} call
    * @param {Api.OnRetry} [onRetry]
    */
   async retry(call, onRetry) {
-    for (let pauseMs = RETRY_FIRST_MS; ; pauseMs = Math.min(pauseMs * 2, RETRY_MAX_MS)) {
-      const answer = await call();
+    for (let pauseMs = RETRY_FIRST_MS, waitMs = 0; ; pauseMs = Math.min(pauseMs * 2, RETRY_MAX_MS)) {
+      const answer = await this.ask(call, waitMs);
       if (!(answer instanceof Refusal && answer.retryable)) return answer;
-      const waitMs = Math.max(pauseMs, answer.retryAfterMs) * (1 + this.clock.random());
+      waitMs = Math.max(pauseMs, answer.retryAfterMs) * (1 + this.clock.random());
       if (onRetry) onRetry(waitMs);
       await this.clock.sleep(waitMs);
     }
   }
 
+  /** @param {string} path */
+  async read(path) {
+    return served(await this.ask({ path })).json;
+  }
+
+  currentEdge() {
+    return this.edges.round(this.state.edge)[0];
+  }
+
   /**
-   * Reads a path from the first edge that serves it.
-   * @param {string} path
+   * Makes one round: asks one edge after the other, without a pause, until the answer is final.
+   * @param {Call} call
+   * @returns {Promise<Answer | Refusal>}
    */
-  async askEach(path) {
-    for (let edgesLeft = this.edges.length - 1; ; edgesLeft -= 1) {
-      const answer = await this.send(this.edge, path);
-      if (!(answer instanceof Refusal && answer.retryable) || edgesLeft === 0) return served(answer);
+  async ask(call, pausedMs = 0) {
+    if (this.judging) await this.judging;
+    const isShake = call.path === SHAKE;
+    if (this.lost && this.edges.since(this.lost.since) >= LOST_WAIT_MAX_MS) this.lost = undefined;
+    // Only the node that has issued a lost ticket can send it again.
+    const awaited = isShake && this.lost ? [this.lost.edge] : [];
+    let edges = [...new Set([...awaited, ...this.edges.round(this.state.edge, pausedMs)])];
+    // Behind a single name, a new connection may reach another node.
+    let mayReconnect = isShake || edges.length === 1;
+    for (let secondAfterMs = secondAfter(call); ; mayReconnect = false) {
+      const [edge, ...others] = edges;
+      const began = this.clock.now();
+      const { answer, alive } = await this.race(edge, others, call, secondAfterMs);
+      if (!answer) {
+        // One call gives up one shake at most.
+        secondAfterMs = undefined;
+        edges = [...new Set([alive, ...others])];
+        continue;
+      }
+      if (!(answer instanceof Refusal) || !answer.retryable) {
+        if (isShake && this.lost && this.lost.edge !== edge) this.lost = undefined;
+        return answer;
+      }
+      const isLost = answer.code === 'no_answer';
+      // After a whole timeout the other zones have been tried too, and the user should hear of it.
+      const hasTimedOut = this.edges.since(began) >= TIMEOUT_MS;
+      if (isShake && isLost) this.lost = hasTimedOut && awaited.includes(edge) ? undefined : this.lost || { edge, since: began };
+      edges = isLost && mayReconnect ? [edge, ...others] : others;
+      if (hasTimedOut || (!isLost && this.waitsOut(answer, edge, call)) || !edges.length) return answer;
     }
   }
 
   /**
-   * Sends one request, unless the node has said that it would refuse it. A failure that can be retried moves later
-   * calls to the next edge.
+   * Returns true if a node's refusal ends the round. A crowd that tried every zone of a busy cluster would add to its
+   * load, with a handshake at each.
+   * @param {Refusal} refusal
    * @param {Edge} edge
-   * @param {string} path
-   * @param {object} [body]
+   * @param {Call} call
+   */
+  waitsOut(refusal, edge, { path, body }) {
+    if (!body) return path !== EVENT && this.edges.listed.length > 0;
+    this.edges.avoid(edge);
+    return refusal.code === 'overloaded' || (path === SHAKE && this.lost !== undefined && this.lost.edge === edge);
+  }
+
+  /**
+   * Asks one edge, and if that takes long, another. A shake that is overtaken by its probe has no `answer`.
+   * @param {Edge} edge
+   * @param {Edge[]} others
+   * @param {Call} call
+   * @param {number | undefined} secondAfterMs
+   * @returns {Promise<{ answer?: Answer | Refusal, alive: Edge }>}
+   */
+  async race(edge, others, call, secondAfterMs) {
+    const race = new Race(this.clock);
+    const isShake = call.path === SHAKE;
+    const first = this.send(edge, call, race).then((answer) => ({ answer, alive: edge, connection: edge.connection, isFirst: true }));
+    const seconds = secondAfterMs ? [this.sendSecond(edge, others, isShake ? { path: CONNECT } : call, secondAfterMs, race)] : [];
+    const winner = await Promise.race([first, ...seconds]);
+    if (winner.isFirst) {
+      race.end();
+      if (isFinal(winner.answer)) this.stayAt(edge, call);
+      return winner;
+    }
+    // An election or a slow line delays both requests alike, and is no reason to leave a node.
+    const judging = Promise.race([first, race.wait(OVERTAKEN_BY_MS)]).then((late) => {
+      race.end();
+      const stays = late && isFinal(late.answer) ? late : undefined;
+      if (!stays && winner.alive !== edge) this.edges.avoid(edge);
+      if (!stays) winner.alive.connection = winner.connection;
+      if (!stays && this.lost && this.lost.edge === edge) this.lost = undefined;
+      this.stayAt((stays || winner).alive, call);
+      return stays;
+    });
+    if (isShake) return (await judging) || { alive: winner.alive };
+    this.judging = judging.finally(() => (this.judging = undefined));
+    return winner;
+  }
+
+  /**
+   * Waits, and then asks the other edges in turn, and last the same one over a new connection. Returns only with a final
+   * answer.
+   * @param {Edge} edge
+   * @param {Edge[]} others
+   * @param {Call} call
+   * @param {number} afterMs
+   * @param {Race} race
+   * @returns {Promise<{ answer: Answer | Refusal, alive: Edge, connection: number, isFirst: boolean }>}
+   */
+  async sendSecond(edge, others, call, afterMs, race) {
+    for (let waitMs = afterMs; waitMs > 0; waitMs = this.edges.overloadLeftMs()) await race.wait(waitMs);
+    for (const other of [...others, edge]) {
+      if (race.isOver || this.edges.overloadLeftMs() > 0) break;
+      const connection = other.connection + Number(other === edge);
+      const answer = await this.send(other, call, race, connection);
+      if (isFinal(answer)) return { answer, alive: other, connection, isFirst: false };
+    }
+    return new Promise(() => {});
+  }
+
+  /**
+   * @param {Edge} edge
+   * @param {Call} call
+   */
+  stayAt({ url }, { path }) {
+    // The description is read before the addresses are known.
+    if (path !== EVENT && this.state.token && this.state.edge !== url) this.update({ edge: url });
+  }
+
+  /**
+   * Sends one request, unless the node has said that it would refuse it.
+   * @param {Edge} edge
+   * @param {Call} call
+   * @param {Race} [race]
    * @returns {Promise<Answer | Refusal>}
    */
-  async send(edge, path, body) {
+  async send(edge, { path, body }, race, connection = edge.connection) {
     const token = path === EVENT ? undefined : this.state.token;
     if (!token && path !== EVENT) return new Refusal({ code: 'unauthorized', message: 'Log in first.' });
-    if (token && this.since(edge.levelAt) < LEVEL_VALID_MS && priority(path, token, this.now()) < edge.level) {
-      this.leave(edge);
+    if (token && this.edges.since(edge.levelAt) < LEVEL_VALID_MS && priority(path, token, this.now()) < edge.level) {
       return new Refusal({ code: 'overloaded', message: 'The node is busy.', retryable: true });
     }
     const response = await this.options.request({
@@ -332,13 +642,22 @@ export class Client {
       headers: token ? { authorization: `Bearer ${token}` } : {},
       body: body && JSON.stringify(body),
       timeoutMs: TIMEOUT_MS,
+      connection,
+      abandoned: race && race.over,
     });
     const answer = response && answerOf(response);
-    if (answer) this.noteHeaders(edge, answer.headers, token, Boolean(body));
-    if (answer && !answer.json.error) return answer;
-    const refusal = new Refusal(answer ? answer.json.error : { code: 'no_answer', message: 'No node answered.', retryable: true });
-    if (refusal.retryable) this.leave(edge);
-    return refusal;
+    if (!answer) {
+      if (!(race && race.isOver) && connection === edge.connection) {
+        this.edges.avoid(edge);
+        edge.connection += 1;
+      }
+      return new Refusal({ code: 'no_answer', message: 'No node answered.', retryable: true });
+    }
+    this.noteHeaders(edge, answer.headers, token, Boolean(body));
+    const refusal = answer.json.error && new Refusal(answer.json.error);
+    if (!refusal) edge.avoidedAt = -Infinity;
+    if (token && (edge.level > 0 || (refusal && refusal.code === 'overloaded'))) this.edges.overloadedAt = this.clock.now();
+    return refusal || answer;
   }
 
   /**
@@ -361,27 +680,19 @@ export class Client {
     const isFresh = isPost || /no-store/.test(headers['cache-control']);
     if (told && isFresh && originalOf(told) === originalOf(this.state.token || '')) this.update({ token: told });
   }
-
-  /** @param {Edge} edge */
-  leave(edge) {
-    if (this.edge === edge) this.edge = this.edges[(this.edges.indexOf(edge) + 1) % this.edges.length];
-  }
-
-  /**
-   * Returns the time since a moment. A clock that was set back must not cause a long wait.
-   * @param {number} moment
-   */
-  since(moment) {
-    return Math.abs(this.clock.now() - moment);
-  }
 }
 
 /** @type {typeof Api.fetchRequest} */
-export async function fetchRequest({ url, timeoutMs, ...request }) {
+export async function fetchRequest({ url, timeoutMs, connection = 0, abandoned, ...request }) {
   const controller = new AbortController();
   const timeout = setTimeout(() => controller.abort(), timeoutMs);
-  // An answer from the browser's cache would open no connection, and have an old date.
-  const response = await fetch(url, { ...request, cache: 'no-cache', signal: controller.signal }).catch(() => null);
+  if (abandoned) abandoned.then(() => controller.abort());
+  // A description from the browser's cache would open no connection, and have an old date. Answers to a token are never
+  // stored, and with 'no-cache' a browser would repeat the preflight of each.
+  const cache = request.headers.authorization ? 'default' : 'no-cache';
+  // Browsers keep requests without cookies on connections of their own. A page has no other way to get a second one.
+  const credentials = connection % 2 ? 'omit' : 'same-origin';
+  const response = await fetch(url, { ...request, cache, credentials, signal: controller.signal }).catch(() => null);
   const body = response && (await response.text().catch(() => null));
   clearTimeout(timeout);
   if (!response || body === null) return null;
@@ -447,6 +758,40 @@ function answerOf(response) {
 function served(answer) {
   if (answer instanceof Refusal) throw answer;
   return answer;
+}
+
+/** Returns true if asking again would not change the answer. */
+function isFinal(/** @type {Answer | Refusal} */ answer) {
+  return !(answer instanceof Refusal && answer.retryable);
+}
+
+/** Returns the wait before a second request. A withdrawal has none: one that arrives late could order a further bill. */
+function secondAfter(/** @type {Call} */ { path, body }) {
+  return body ? { [OPEN]: SECOND_AFTER_MS.open, [SHAKE]: SECOND_AFTER_MS.shake }[path] : SECOND_AFTER_MS.read;
+}
+
+/** Calls `wake` after a time, and returns a function that cancels that. */
+function startTimer(/** @type {number} */ ms, /** @type {() => void} */ wake) {
+  const timer = setTimeout(wake, ms);
+  return () => clearTimeout(timer);
+}
+
+/**
+ * Sorts edges by a key, which is computed once for each, in order.
+ * @param {Edge[]} edges
+ * @param {(edge: Edge) => number} keyOf
+ */
+function sortedBy(edges, keyOf) {
+  const keyed = edges.map((edge, place) => ({ edge, place, key: keyOf(edge) }));
+  return keyed.sort((one, other) => one.key - other.key || one.place - other.place).map(({ edge }) => edge);
+}
+
+/**
+ * @param {Api.ListedPacket[]} packets
+ * @param {Api.KeptTicket[]} tickets
+ */
+function missingFrom(packets, tickets) {
+  return tickets.filter(({ id }) => !packets.some((packet) => packet.packet_id === id));
 }
 
 /** @param {Api.Payout} payout */

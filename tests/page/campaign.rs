@@ -158,7 +158,7 @@ fn a_visitor_sees_the_brand_and_the_truth_from_the_first_round_to_the_end() {
 fn the_javascript_client_and_its_mini_program_follow_the_protocol() {
     let mut node = Command::new("node");
     node.arg("--test").current_dir(here().join("../access/js"));
-    run(node.args(["tests/client.js", "tests/miniprogram.js"])).expect(0);
+    run(node.args(["tests/client.js", "tests/miniprogram.js", "tests/zones.js"])).expect(0);
 }
 
 #[test]

@@ -6,6 +6,7 @@ import { Client, Refusal, connectAt, phaseAt } from '../hongbao.js';
 
 /** @import { Options, Payout, WeChat } from '../hongbao.js' */
 
+/** The mini program must also be allowed to call the event's `addresses`. It skips those that WeChat refuses. */
 const EDGE = 'https://edge.example';
 const LOGIN = 'https://login.example/wx-login';
 const LOGIN_TIMEOUT_MS = 10000;
@@ -27,8 +28,9 @@ const WITHDRAWALS = {
 };
 
 /** @type {Options['request']} */
-const request = ({ method, url, headers, body, timeoutMs }) => new Promise((resolve) => {
-  wx.request({
+const request = ({ method, url, headers, body, timeoutMs, abandoned }) => new Promise((resolve) => {
+  let isDone = false;
+  const task = wx.request({
     method,
     url,
     header: headers,
@@ -37,7 +39,10 @@ const request = ({ method, url, headers, body, timeoutMs }) => new Promise((reso
     timeout: timeoutMs,
     success: ({ statusCode, header, data }) => resolve({ status: statusCode, headers: header, body: String(data) }),
     fail: () => resolve(null),
+    complete: () => (isDone = true),
   });
+  // WeChat allows ten requests at a time.
+  if (abandoned) abandoned.then(() => isDone || task.abort());
 });
 
 /** @type {WeChat} */
@@ -134,6 +139,8 @@ Page({
       if (connectInMs > 0 && connectInMs < TIMER_MAX_MS) {
         connectTimer = setTimeout(() => withSession(() => client.connect()).catch(() => {}), connectInMs);
       }
+      // The next visit tries again.
+      if (name !== 'running') await client.recover().catch(() => {});
       await this.readMoney();
       return PHASES[name];
     });

@@ -24,7 +24,7 @@ const LOST = null;
 const BUSY = refusal(503, 'overloaded');
 const NOTHING = ok({ outcome: 'nothing' });
 const WON = ok({ outcome: 'packet', ticket: 'T', history: 'H' });
-const OPENED = ok({ amount_fen: 88 });
+const OPENED = ok({ packet_id: 'P', amount_fen: 88 });
 const OWED = payout({ status: 'needs_withdrawal' });
 const ORDERED = payout({ status: 'on_its_way' });
 const BILLED = payout({ status: 'needs_confirmation', confirmation: { package: 'bill' } });
@@ -68,8 +68,9 @@ test('two shakes at once are one', async () => {
 for (const [behaviour, answers, edges] of [
   ['stays at the node that may hold a lost ticket', [LOST, BUSY, ok({ outcome: 'throttled', retry_after_ms: 50 }), BUSY], 'aaaaa'],
   ['takes the error of a proxy for a lost answer', [{ status: 504, headers: {}, body: '{"error":{"code":504}}' }], 'aa'],
-  ['leaves a node that stays silent', [LOST, LOST, LOST, LOST], 'aaabb'],
-  ['leaves a node that stays busy', [LOST, BUSY, BUSY, BUSY, BUSY], 'aaaaab'],
+  ['leaves a node that drops it twice', [LOST, LOST], 'aab'],
+  ['returns to that node if none was reached', [LOST, LOST, LOST, LOST], 'aabca'],
+  ['leaves a node that stays busy', [LOST, BUSY, BUSY, BUSY, BUSY, BUSY], 'aaaaaab'],
   ['leaves at once a node that has issued nothing', [BUSY, ok({ outcome: 'closed' })], 'abc'],
 ]) {
   test(`a shake ${behaviour}`, async () => {
@@ -94,7 +95,7 @@ test('a call below the level of a node goes to another', async () => {
 });
 
 test('an open is repeated at any node, after growing and varied pauses', async () => {
-  const { client, sent } = scripted([LOST, BUSY, refusal(503, 'unknown', { retry_after_ms: 8000 }), OPENED], { ticket: 'T' });
+  const { client, sent } = scripted([BUSY, BUSY, refusal(503, 'overloaded', { retry_after_ms: 8000 }), OPENED], { ticket: 'T' });
   const waits = [];
   assert.equal((await client.open((ms) => waits.push(ms))).amount_fen, 88);
   assert.equal(sent('edge').join(''), 'abca');
@@ -188,7 +189,7 @@ for (const [answer, call, headers, token] of [
 }
 
 test('a list brings back a lost ticket, but not one that was opened since', async () => {
-  const listed = ok({ packets: [], won: { ticket: 'T', history: 'H' } });
+  const listed = ok({ packets: [{ packet_id: 'P' }], won: { ticket: 'T', history: 'H' } });
   const { client } = scripted([listed, OPENED, listed]);
   await client.packets();
   await client.open();

@@ -20,10 +20,11 @@ const ANSWERS = {
 /** Starts the mini program on a phone, and returns its page. Its timers wait in `page.timers` for `page.wait()`. */
 function launch(phone, answers = ANSWERS) {
   const wx = {
-    request({ method, url, header, success }) {
+    request({ method, url, header, success, complete }) {
       const call = `${method} ${new URL(url).pathname}`;
       if (!/event|login/.test(call)) assert.equal(header.authorization, `Bearer ${TOKEN}`);
       success({ statusCode: 200, header: {}, data: JSON.stringify(answers[call]) });
+      complete();
     },
     login: ({ success }) => success({ code: 'code' }),
     canIUse: () => true,

@@ -134,7 +134,7 @@ export function closeDialog() {
 
 /**
  * Tells the page's other modules that something has changed.
- * @param {'session' | 'event' | 'phase' | 'soon' | 'chances' | 'ticket' | 'payout' | 'media'} news
+ * @param {'session' | 'event' | 'phase' | 'soon' | 'quiet' | 'chances' | 'ticket' | 'payout' | 'media'} news
  */
 export const emit = (news) => document.dispatchEvent(new Event(`hongbao-${news}`));
 

@@ -1,4 +1,5 @@
-// The page on which people shake and open. It calls the edge that it came from, through hongbao.js.
+// The page on which people shake and open. It calls the event's addresses, or else the edge that it came from,
+// through hongbao.js.
 //
 // The edge serves this module and its imports as one file (assets.rs), so their top-level names must differ. They run
 // from Safari 13 and Chrome 70 on, which deploy/setup/lint/browsers.js checks.
@@ -339,6 +340,8 @@ function listen() {
   on('event', list);
   // This finds an expired session while there is time to log in.
   on('soon', () => attempt(client.connect()));
+  // A list does the same, but a page that stays open through a restore may never ask for one.
+  on('quiet', () => hasSession() && attempt(client.recover()));
   on('payout', showMoney);
   on('ticket', () => isDialogOpen() || showPacket());
   on('media', () => isDialogOpen() && illustrate('card', client.state));

@@ -46,6 +46,7 @@ export async function readEvent() {
   showTime();
   showRounds();
   if (isNew) emit('event');
+  else if (phase && phase.name !== 'running') emit('quiet');
 }
 
 /**
