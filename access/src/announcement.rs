@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use access_client::wire::{
-    PublicBrand, PublicEvent, PublicLimits, PublicPrizes, PublicSlot, PublicState, SponsorLink, TermsSection,
-    date,
+    PublicAddress, PublicBrand, PublicEvent, PublicLimits, PublicPrizes, PublicSlot, PublicState,
+    SponsorLink, TermsSection, date,
 };
 use bytes::Bytes;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -38,6 +38,7 @@ pub(crate) struct PublicFacts {
     pub timezone: Option<String>,
     pub login_url: Option<String>,
     pub wx_config_url: Option<String>,
+    pub addresses: Vec<PublicAddress>,
     /// The edition of the roster, if the node has it.
     pub edition: Option<Edition>,
     pub slots: Vec<SlotWindow>,
@@ -117,6 +118,7 @@ impl PublicFacts {
             timezone: self.timezone.clone(),
             login_url: self.login_url.clone(),
             wx_config_url: self.wx_config_url.clone(),
+            addresses: self.addresses.clone(),
             slots: slots.collect(),
             ..PublicEvent::default()
         };

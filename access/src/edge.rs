@@ -55,7 +55,7 @@ use world::{Clock, UnixMs};
 pub use self::fast_path::{fast_path, plain_length};
 pub use self::page::preview;
 pub use self::reads::{LISTS_MAX, LOOKS_MAX};
-pub use self::routes::router;
+pub use self::routes::{NODE_HEADER, router};
 use crate::deployed::SharedKey;
 use crate::key_sets::SharedKeySets;
 use crate::node::AccessNode;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use access_client::wire::{ClosedReason, ListedPacket, ShakeAnswer, Shaken, WonPacket, date};
-use arc_swap::ArcSwapOption;
+use access_client::wire::{ClosedReason, ListedPacket, PublicAddress, ShakeAnswer, Shaken, WonPacket, date};
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ticket::allowance::{Chances, Participant};
 use ticket::control::{EventRecord, SlotWindow};
 use ticket::id::{PacketId, UserId};
@@ -97,6 +97,8 @@ pub struct Issuer {
     salt: u64,
     pub counters: Counters,
     pub demand: Demand,
+    /// The addresses that the event's description lists.
+    pub(crate) addresses: ArcSwap<Vec<PublicAddress>>,
 }
 
 impl Issuer {
@@ -110,6 +112,7 @@ impl Issuer {
             salt,
             counters: Counters::default(),
             demand: Demand::default(),
+            addresses: ArcSwap::default(),
         }
     }
 
@@ -267,6 +270,10 @@ impl Issuer {
         let last_shake_ms = state.last_shake_ms.replace(uptime_ms);
         if let Some(pending) = self.issue_again(call, state) {
             return packet(call, state, pending).into();
+        }
+        // A packet that no journal keeps is not paid. This answer sends the client to another node.
+        if snapshot.journal.fault().is_some() {
+            return Shaken::Closed { reason: None, next_slot_at: None }.into();
         }
         if is_eligible(&facts) && uptime_ms < self.permitted_until_ms.load(Ordering::Relaxed) {
             if let Some((range, index)) = take(snapshot, window, now) {

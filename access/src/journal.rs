@@ -11,12 +11,14 @@
 //! Other clusters may have programs that read no such chunks.
 //!
 //! Entries can be lost in two ways. A killed process loses those of its last second. Entries are also
-//! dropped, and counted, when the buffers are full because the disk is failing or too slow.
+//! dropped, and counted, when the buffers are full because the disk is too slow. While a chunk cannot be written, the
+//! node issues nothing.
 //!
 //! Invariants: an entry is buffered before its ticket is sent. A process keeps one journal per build, and its
 //! signing key is never written to disk. A journal begins with an empty chunk, so a missing journal can be
 //! distinguished from one that ends early.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -45,12 +47,20 @@ const _: () = assert!(WAITING_MAX * SHARDS == CHUNK_ENTRIES_MAX);
 // A chunk that has no room for one more shard is half full, and so gets written.
 const _: () = assert!(WAITING_MAX * (1 + LOGIN_LEN_MAX) <= NAMES_BYTES_MAX / 2);
 
+/// The reason why a chunk could not be written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteFault {
+    DiskFull,
+    Other,
+}
+
 pub struct Journal {
     build: BuildId,
     issuer: Owner,
     key: SigningKey,
     keeps_names: bool,
     lost: AtomicU64,
+    is_failing: AtomicBool,
     is_disk_full: AtomicBool,
     /// Number of the first chunk with entries.
     first: u32,
@@ -68,19 +78,21 @@ impl Journal {
         let name = ChunkName { issuer, number: 0 };
         let empty = seal_chunk(build, name, &Issues::default(), &key);
         let begun = publish_chunk(disk, &build_dir(data_dir, build), name, &empty);
-        // Packets go out all the same, and their entries wait for the disk.
         let begun = begun.inspect_err(
             |error| tracing::warn!(%name, %error, "cannot write the first chunk of the issue journal"),
         );
-        Journal {
+        let journal = Journal {
             build,
             issuer,
             key,
             keeps_names: false,
             lost: AtomicU64::new(0),
+            is_failing: AtomicBool::new(false),
             is_disk_full: AtomicBool::new(false),
             first: u32::from(begun.is_ok()),
-        }
+        };
+        journal.note(&begun);
+        journal
     }
 
     /// Has it keep each winner's name, if `keeps_names`.
@@ -89,9 +101,18 @@ impl Journal {
         Journal { keeps_names, ..self }
     }
 
-    /// Returns true while entries wait for free space.
-    pub fn is_disk_full(&self) -> bool {
-        self.is_disk_full.load(Ordering::Relaxed)
+    /// Returns the fault of the last write, if it failed.
+    #[inline]
+    pub fn fault(&self) -> Option<WriteFault> {
+        if !self.is_failing.load(Ordering::Relaxed) {
+            return None;
+        }
+        Some(if self.is_disk_full.load(Ordering::Relaxed) { WriteFault::DiskFull } else { WriteFault::Other })
+    }
+
+    fn note(&self, written: &io::Result<()>) {
+        self.is_disk_full.store(written.as_ref().is_err_and(world::disk::is_full), Ordering::Relaxed);
+        self.is_failing.store(written.is_err(), Ordering::Relaxed);
     }
 
     /// Adds an entry to those of its user's shard, or counts it as lost if too many wait there.
@@ -126,14 +147,14 @@ pub async fn keep(
         users.collect(&mut chunk);
         let mut lost = journal.lost.swap(0, Ordering::Relaxed);
         let is_due = chunk.is_half_full() || WRITE_EVERY <= written_at.elapsed() || is_over;
-        if is_due && !chunk.is_empty() {
+        // If the first chunk failed, no entry comes until an empty one has been written.
+        let retries_first = journal.fault().is_some() && !is_over;
+        if is_due && (!chunk.is_empty() || retries_first) {
             let name = ChunkName { issuer: journal.issuer, number };
             let publish =
                 || publish_chunk(&*disk, &dir, name, &seal_chunk(journal.build, name, &chunk, &journal.key));
             let published = off_the_scheduler(publish);
-            journal
-                .is_disk_full
-                .store(published.as_ref().is_err_and(world::disk::is_full), Ordering::Relaxed);
+            journal.note(&published);
             match published {
                 Ok(()) => {
                     number += 1;

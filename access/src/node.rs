@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use access_client::wire::PublicAddress;
 use arc_swap::ArcSwap;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
@@ -18,13 +19,14 @@ use ticket::resources::ResourceRecord;
 use ticket::sessions::SessionRecord;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use world::Clock;
 use world::background::persist;
 use world::disk::Disk;
+use world::{Clock, NodeId};
 
 use crate::deployed::{NodeConfig, build_dir};
 use crate::driver::Driver;
 use crate::issuer::Issuer;
+use crate::journal::WriteFault;
 use crate::key_sets::{SessionView, SharedKeySets};
 use crate::mirror::Mirror;
 use crate::pacing::Share;
@@ -34,6 +36,7 @@ use crate::traffic::UnsavedTraffic;
 
 /// A running access node. Dropping it without [`AccessNode::stop`] is a crash: nothing is written.
 pub struct AccessNode {
+    pub(crate) id: NodeId,
     pub(crate) issuer: Arc<Issuer>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
@@ -56,7 +59,8 @@ impl AccessNode {
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
     ) -> Arc<AccessNode> {
-        let salt = u64::from(config.node.as_u16());
+        let id = config.node;
+        let salt = u64::from(id.as_u16());
         let issuer = Arc::new(Issuer::new(salt));
         let status = Arc::new(ArcSwap::from_pointee(StatusSnapshot::default()));
         let data_dir = config.data_dir.clone();
@@ -74,6 +78,7 @@ impl AccessNode {
         let driver = Mutex::new(Some(tokio::spawn(driver)));
         let key_sets = Arc::default();
         Arc::new(AccessNode {
+            id,
             issuer,
             disk,
             data_dir,
@@ -158,8 +163,10 @@ impl AccessNode {
         if self.is_revoked.load(Ordering::Relaxed) {
             return Some(Obstacle::Revoked);
         }
-        if self.issuer.snapshot().is_some_and(|snapshot| snapshot.journal.is_disk_full()) {
-            return Some(Obstacle::DiskFull);
+        match self.issuer.snapshot().and_then(|snapshot| snapshot.journal.fault()) {
+            Some(WriteFault::DiskFull) => return Some(Obstacle::DiskFull),
+            Some(WriteFault::Other) => return Some(Obstacle::NoJournal),
+            None => {}
         }
         if status.record.as_ref().is_some_and(|event| self.lacks_amendment(event)) {
             return Some(Obstacle::NoAmendment);
@@ -175,6 +182,11 @@ impl AccessNode {
     /// Notes whether the other nodes reject this node's certificate, and returns the previous value.
     pub fn set_revoked(&self, is_revoked: bool) -> bool {
         self.is_revoked.swap(is_revoked, Ordering::Relaxed)
+    }
+
+    /// Sets the addresses that the event's description lists.
+    pub fn set_addresses(&self, addresses: Vec<PublicAddress>) {
+        self.issuer.addresses.store(Arc::new(addresses));
     }
 
     /// Allows new packets until this uptime. Before the first call there is no such limit.

@@ -30,8 +30,10 @@ pub use crate::shelf::SlotStatus;
 pub enum Obstacle {
     /// The other nodes reject its certificate, usually because it was removed.
     Revoked,
-    /// It cannot write its journal of issue.
+    /// Its disk has no room for the journal of issue.
     DiskFull,
+    /// It cannot write that journal for another reason.
+    NoJournal,
     /// The plan in force was not pushed to it.
     NoAmendment,
     /// It cannot check the tokens of a login service, which the text names with the cause.
@@ -44,6 +46,7 @@ impl Obstacle {
         match self {
             Obstacle::Revoked => "revoked",
             Obstacle::DiskFull => "disk full",
+            Obstacle::NoJournal => "no journal",
             Obstacle::NoAmendment => "no files",
             Obstacle::NoLoginKeys(_) => "no login keys",
         }

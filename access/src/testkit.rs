@@ -113,7 +113,7 @@ pub async fn set_zone(kv: &LocalKv, name: &str, state: ZoneState, epoch: u64) {
     let reason = String::new();
     let at_ms = UnixMs(0);
     let operations = Vec::new();
-    let record = ZoneRecord { format: FORMAT, state, epoch, reason, at_ms, operations };
+    let record = ZoneRecord { format: FORMAT, state, epoch, reason, at_ms, operations, steps_in: false };
     kv.put(zone_key(node(name).zone()).as_bytes(), &encode(&record)).await.expect("put");
 }
 

@@ -34,8 +34,9 @@ impl Driver {
         let sessions = self.state.sessions.as_ref();
         let login_url = sessions.and_then(|sessions| sessions.login_url.clone());
         let wx_config_url = sessions.and_then(|sessions| sessions.wx_config_url.clone());
+        let addresses = self.issuer.addresses.load().to_vec();
         let Some(event) = &self.state.record else {
-            return PublicFacts { login_url, wx_config_url, ..PublicFacts::default() };
+            return PublicFacts { login_url, wx_config_url, addresses, ..PublicFacts::default() };
         };
         let state = match phase(event, self.clock.now()) {
             Err((ClosedReason::Over, _)) => PublicState::Over,
@@ -50,6 +51,7 @@ impl Driver {
             timezone: Some(timezone.to_owned()),
             login_url,
             wx_config_url,
+            addresses,
             edition: roster.map(Roster::edition),
             slots: event.slots.clone(),
             rules: self.state.rules.clone(),

@@ -94,8 +94,13 @@ impl Driver {
         let Some(serving) = self.serving.as_ref() else { return nothing };
         let Some(files) = serving.holdings.get(&window.slot) else { return nothing };
         let Some(claims) = serving.follower.claims(window.slot) else { return nothing };
-        if self.state.failed_over || !self.knows_files_of(window.slot) {
+        let is_out = self.state.failed_over || serving.snapshot.journal.fault().is_some();
+        if is_out || !self.knows_files_of(window.slot) {
             self.progress.meter.pause();
+            // This node issues nothing now, so the others get its stock.
+            if is_out && self.store_answers() {
+                self.close(|_| true);
+            }
             return nothing;
         }
         if self.progress.slot != window.slot {

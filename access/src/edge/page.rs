@@ -1,8 +1,8 @@
 //! Serves the web page on which people shake, at `/`, and previews it. Its source is in `page/` and needs no
 //! build step.
 //!
-//! Invariant: only these files run with access to the session, and they call only this edge. Sponsors'
-//! scripts run in a frame without an origin. A cluster with a signer of `wx.config` also admits WeChat's JS-SDK, and
+//! Invariant: only these files run with access to the session, and they call only this edge and the cluster's
+//! public addresses. Sponsors' scripts run in a frame without an origin. A cluster with a signer of `wx.config` also admits WeChat's JS-SDK, and
 //! calls to that signer.
 //!
 //! Not here: its scripts and styles (`assets`).
@@ -130,12 +130,18 @@ fn origin(uri: &Uri, asked: &HeaderMap) -> String {
 
 impl Edge {
     fn page_policy(&self) -> String {
+        let mut called = "connect-src 'self'".to_owned();
+        for address in self.node.issuer.addresses.load().iter() {
+            called = format!("{called} {}", address.url);
+        }
         let sessions = self.node.sessions();
         let signer = sessions.as_ref().and_then(|sessions| sessions.wx_config_url.as_deref());
-        let Some(signer) = signer.filter(|signer| is_policy_source(signer)) else { return POLICY.to_owned() };
+        let Some(signer) = signer.filter(|signer| is_policy_source(signer)) else {
+            return POLICY.replace("connect-src 'self'", &called);
+        };
         let policy = POLICY
             .replace("script-src 'self'", &format!("script-src 'self' {WECHAT_SDK}"))
-            .replace("connect-src 'self'", &format!("connect-src 'self' {signer}"));
+            .replace("connect-src 'self'", &format!("{called} {signer}"));
         format!("{policy}; frame-src 'self' {WECHAT_FRAMES}")
     }
 }

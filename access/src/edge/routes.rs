@@ -20,6 +20,8 @@ use super::{
 };
 use crate::announcement::{EVENT_PATH, picture_path};
 
+/// Header of `/healthz` that names the node, so that a caller can tell where a shared address has led.
+pub const NODE_HEADER: &str = "hongbao-node";
 /// OpenAPI description of [`calls`]. `tests/edge/openapi.rs` checks it against a running edge.
 const DESCRIPTION: &str = include_str!("openapi.json");
 
@@ -76,6 +78,10 @@ async fn description() -> impl IntoResponse {
 }
 
 pub(super) async fn health(State(edge): State<Arc<Edge>>) -> Response {
+    ([(NODE_HEADER, edge.node.id.to_string())], health_of(&edge)).into_response()
+}
+
+fn health_of(edge: &Edge) -> Response {
     let status = edge.node.status();
     if let Some(obstacle) = edge.node.obstacle().filter(|_| !status.stopping) {
         return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "status": obstacle.name() }))).into_response();

@@ -254,18 +254,16 @@ async fn nothing_is_claimed_without_demand_and_what_nobody_asks_for_is_returned(
 }
 
 #[tokio::test]
-async fn a_failed_zone_issues_what_it_holds_and_claims_again_in_the_same_slot() {
+async fn a_failed_zone_returns_what_it_holds_and_claims_again_in_the_same_slot() {
     let (scene, users) = scene(&[(0, &["a1", "b1"], 4_000)], MOMENT_MS).await;
     let faults = Injector::default();
     let at = scene.start_through("a1", faults.clone());
     assert_eq!(users.take(&at, 200).await, 200);
     eventually("a lead is held", || held(&at) > 0).await;
     set_zone(&scene.kv, "a1", ZoneState::Failed, 1).await;
-    looks_more(&faults).await;
-    let held = held(&at);
-    assert!(0 < held, "{held} held");
-    assert!(held <= 40, "{held} held");
-    assert_eq!(users.take(&at, 200).await, held);
+    eventually("it has read the failover", || at.status().failed_over).await;
+    eventually("it has returned its stock", || held(&at) == 0).await;
+    assert_eq!(users.take(&at, 200).await, 0);
     set_zone(&scene.kv, "a1", ZoneState::Active, 2).await;
     assert_eq!(users.take(&at, 200).await, 200);
 }

@@ -31,6 +31,8 @@
 //!
 //! Invariant: every write is conditional on the epoch or revision that its writer saw.
 
+mod zone;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -38,6 +40,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use world::{Epoch, NodeId, UnixMs, ZoneId};
 
+pub use self::zone::{ZoneRecord, ZoneState};
 use crate::digest::Digest;
 use crate::edition::Edition;
 use crate::id::{BuildId, FileNo, Owner, SlotNo};
@@ -334,27 +337,6 @@ pub struct Revocation {
 }
 
 /// State of a zone: only an active one claims records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ZoneState {
-    Active,
-    /// The zone's nodes stop claiming. The other zones claim its files as they fall due.
-    Failed,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ZoneRecord {
-    pub format: u32,
-    pub state: ZoneState,
-    /// Raised by every operation on the zone. A claim names the epoch it was made under.
-    pub epoch: Epoch,
-    pub reason: String,
-    pub at_ms: UnixMs,
-    /// Ids of the most recent commands, newest last. They make a repeated command idempotent.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub operations: Vec<String>,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootRecord {
     pub format: u32,

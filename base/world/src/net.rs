@@ -3,7 +3,7 @@
 //! This file only declares and re-exports. The files name each other in one direction, from top to bottom:
 //! ```text
 //!   serving     serve > accept, fast_path, body, authority, caching > listener > port
-//!   calling     fetch > web_client > http_client, dialler;  leader > directory > grpc;  tls_net, tcp > names
+//!   calling     fetch, probe > web_client > http_client, dialler;  leader > directory > grpc;  tls_net, tcp > names
 //!   security    tls > certificate
 //!   limits      memory_budget, auth_throttle > connections, fair_share, proxies > source
 //!   bytes       memory > transport > identity, threads > buffers;  frames, pages, oversized
@@ -34,6 +34,7 @@ mod names;
 mod oversized;
 mod pages;
 mod port;
+mod probe;
 mod proxies;
 mod serve;
 mod source;
@@ -44,6 +45,7 @@ mod threads;
 mod tls;
 mod tls_net;
 mod transport;
+mod trust;
 mod tunnel;
 mod web_client;
 
@@ -64,6 +66,7 @@ pub use names::{Lookup, Resolver};
 pub use oversized::{correct_oversized, is_oversized};
 pub use pages::{Pages, SEND_BUFFER_BYTES};
 pub use port::{FastPath, Port, Taken};
+pub use probe::{ProbeError, Prober};
 pub use proxies::{FORWARDED_FOR, Network, NetworkError, Proxies};
 pub use serve::{serve, serve_streams};
 pub use source::Source;
@@ -72,5 +75,6 @@ pub use threads::{Line, UserThreads, at_home};
 pub use tls::{HttpVersion, PublicCertificate, Security, Tls, check_key_pair};
 pub use tls_net::{AppNet, TlsNet};
 pub use transport::{CONNECT_TIMEOUT, Connection, Incoming, Net};
+pub use trust::{Distrust, KeyMisfit, Parties};
 pub use tunnel::{Proxy, ProxyError};
 pub use web_client::{WebClient, WebRequest};

@@ -126,6 +126,8 @@ const ROWS: &[Row] = &[
     row(Admin, Certified(&[Access], Some(Operator)), "PUT", &["/v1/builds/*/journals/*"]),
     row(Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
     row(Admin, Certified(&[Opener], None), "POST", &["/v1/builds/*/amounts"]),
+    // A node that cannot hear the quorum can check no token. One that hears it ignores what the caller says.
+    row(Admin, Certified(&[], Some(Operator)), "POST", &["/v1/zones/*/record"]),
     // The voter that saves a snapshot collects the groups of its zone's other storage nodes.
     row(Admin, VOTERS, "POST", &["/v1/pins/*"]),
     row(Admin, VOTERS, "GET", &["/v1/pins/*/*"]),

@@ -29,8 +29,8 @@ use crate::older;
 
 pub use self::resources::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
 pub use self::zones::{
-    DrainReport, DrainRequest, Duty, GroupMove, Judgement, ZoneHealth, ZoneOutcome, ZoneReport, ZoneRequest,
-    ZonesReport,
+    DrainReport, DrainRequest, Duty, GroupMove, Judgement, UserPorts, ZoneHealth, ZoneOutcome, ZoneReport,
+    ZoneRequest, ZonesReport,
 };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -82,9 +82,15 @@ pub struct NodeReport {
     /// True while the node hands over its leaderships and settles nothing.
     #[serde(default)]
     pub drained: bool,
-    /// True while its zone is failed over: it claims no packets until the zone is restored.
+    /// True while its zone is failed over. It then leads no group and serves no user, unless it `steps_in`.
     #[serde(default)]
     pub failed_over: bool,
+    /// True while it leads and serves in spite of a failover, because another zone cannot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub steps_in: bool,
+    /// Absent if users do not call this node, or if its program never closes these ports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_ports: Option<UserPorts>,
     pub boot_epoch: Option<u32>,
     pub groups: Vec<GroupReport>,
     #[serde(default)]
@@ -159,6 +165,9 @@ pub struct TlsReport {
     /// The certificate that expires then, unless it is one of the cluster's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_first: Option<PublicCertificate>,
+    /// Expiry of the certificate that it shows to phones, if it has one. `expires_ms` leaves that out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site_expires_ms: Option<UnixMs>,
     /// True if it also accepts connections without TLS.
     pub takes_plain: bool,
     /// True if the certificate files on its disk differ from those in use.

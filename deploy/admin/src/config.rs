@@ -13,6 +13,7 @@ mod node;
 mod office;
 mod payout;
 mod raft;
+mod site;
 mod storage;
 
 use std::collections::BTreeSet;
@@ -32,10 +33,11 @@ pub use self::first_start::{FIRST_LOGIN, FIRST_TREASURERS_MAX, FirstStart, check
 pub use self::groups::{
     CONTROL_GROUP, DATA_GROUPS_MAX, GroupList, PARTITIONS_MAX, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name,
 };
-pub use self::install::{INSTALLATION_FORMAT, Install, Kubernetes, SITE};
+pub use self::install::{INSTALLATION_FORMAT, Install, Kubernetes};
 pub use self::node::{Node, all_roles};
 pub use self::office::{OFFICE, Office, TREASURY_OFFICE, TreasuryOffice, WEBHOOK_FILE, WEBHOOK_LABEL};
 pub use self::raft::Raft;
+pub use self::site::{HTTPS_PORT, SITE, SITE_PORT_IN_POD, Site, SiteAddress, SiteAddressError};
 pub use self::storage::STORAGE_NODES_MAX;
 use crate::error::{Context, ErrorKind, OpError, Result};
 
@@ -79,6 +81,9 @@ pub struct Cluster {
     pub listeners: Listeners,
     #[serde(default, skip_serializing_if = "Raft::is_default")]
     pub raft: Raft,
+    /// The addresses that phones call. Without it, they call the edge ports, usually through a proxy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<Site>,
     /// The way in which winners are paid. Without it, hongbao only books credits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payout: Option<payment::payout::settings::Settings>,
@@ -299,6 +304,7 @@ impl Cluster {
                 }
             }
         }
+        self.check_site()?;
         match self.zones().len() {
             3 => self.check_roles().and_then(|()| self.check_payout()).and_then(|()| self.check_storage()),
             zones => Err(format!("the nodes are in {zones} zones, but a cluster needs exactly 3")),
@@ -338,11 +344,12 @@ impl Cluster {
         }
     }
 
-    /// Returns the digest of the settings that must be equal on every machine: everything but paths, the
+    /// Returns the digest of the settings that must be equal on every machine: everything but paths, the site, the
     /// office, the installation, the first start, and the lists of groups, which change while the nodes run.
     pub fn digest(&self) -> Digest {
         let mut same =
             Cluster { tls_dir: None, admin_token_file: None, history_key_file: None, ..self.clone() };
+        same.site = None;
         same.office = None;
         same.install = None;
         same.first_start = None;
@@ -361,9 +368,12 @@ impl Cluster {
         let edge_key = in_tls("edge.key".to_owned()).filter(|file| node.has_users() && file.exists());
         let office_key =
             in_tls(format!("{OFFICE}.key")).filter(|file| self.office_of(node).is_some() && file.exists());
+        let site_key =
+            self.site_certificate().filter(|_| node.has_users()).map(|file| file.with_extension("key"));
         let files = self.admin_token_file.iter().chain(history_key).cloned();
         let own_key = in_tls(format!("{}.key", node.id));
-        files.chain(own_key).chain(edge_key).chain(office_key).chain(self.payout_secrets_of(node)).collect()
+        let tls_keys = [own_key, edge_key, site_key, office_key].into_iter().flatten();
+        files.chain(tls_keys).chain(self.payout_secrets_of(node)).collect()
     }
 
     /// Returns true for a cluster that `hongbao dev up` has made.

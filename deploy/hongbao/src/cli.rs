@@ -357,7 +357,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Plan(command) => Box::pin(plan::run(command, format)).await,
         Command::Drill { words } => drill::run(&words, format),
         Command::Key(command) => key::run(command, format).await,
-        Command::Deploy(command) => deploy::run(command, format).await,
+        Command::Deploy(command) => Box::pin(deploy::run(command, format)).await,
         Command::Event(command) => Box::pin(events::run(command, format)).await,
         Command::Resource(command) => resource::run(command, format).await,
         Command::Pause { change, ttl } => {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   voter              on a storage node: replicas, Raft and peers ports; on a zone's first also the etcd port
-//!   access, opener     edge; with both also long links
+//!   access, opener     edge; with both also long links, and the port for phones if there is a site
 //!   settler            takes openings from the queue
 //!   payer              pays released money through the back end
 //!   control            writes its zone's initial records; the office, if `cluster.toml` says so
@@ -31,7 +31,6 @@ use payment::payout::payer::PayerStatus;
 use replica::host::{Host, HostConfig};
 use replica::log::LogWriter;
 use tokio::sync::{mpsc, watch};
-use world::background::stop_of;
 use world::net::{Incoming, Net, Port};
 use world::rights::PortKind;
 use world::subject::NodeRole;
@@ -57,11 +56,13 @@ use crate::payments::Payments;
 use crate::payouts::payer::{self, PayerRole};
 use crate::peers::layout::{self, Layout, Witnesses};
 use crate::peers::node_list::NodeList;
+use crate::peers::own_zone::OwnZone;
 use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Timekeeper;
 use crate::process::listeners::Listeners;
 use crate::process::storage::identify;
 use crate::tasks::Tasks;
+use crate::user_ports::{PortState, Socket, UserServer, UserSockets};
 
 /// Time that a stopping node has to hand its leaderships over. The others elect leaders for what is left.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(1);
@@ -117,14 +118,15 @@ impl Running {
         let batch_max = environment.tuning.settler_batch;
         let payments = Payments::new((kv.clone(), mirror.clone()), queue, clock(), store.clone(), batch_max);
         // Before the access role takes up the last tickets, which only one start may read.
-        let ports = Ports::bind(&*environment.net, &node, &cluster).await?;
+        let ports = Ports::bind(&environment, &node, &cluster).await?;
         let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);
         let access = AccessNode::start(settings.access, (Arc::clone(&kv), &mirror), disk(), clock());
         let journals = Arc::new(JournalStore::new(id, Arc::clone(&store), disk(), Arc::clone(&kv)));
         let edge = Edge::new(settings.edge, Arc::clone(&access), Arc::clone(&payments) as _, clock());
         let payer = PayerRole::of(&cluster, &node, payer_parts(&environment, &kv, &store));
 
-        let (drained, is_drained) = watch::channel(false);
+        let is_isolated = watch::Sender::new(false);
+        let own_zone = Arc::<OwnZone>::default();
         let context = Arc::new(AdminContext {
             node: id,
             nodes,
@@ -150,7 +152,9 @@ impl Running {
             access: Arc::clone(&access),
             payments: Arc::clone(&payments),
             payer: payer.clone(),
-            drained,
+            drained: watch::Sender::new(false),
+            user_ports: node.has_users().then(|| PortState::new(is_isolated.subscribe(), own_zone.is_out())),
+            own_zone,
             refusals: settings.listeners.refusals(),
             tls: environment.tls.clone(),
             statement_turn: Default::default(),
@@ -161,7 +165,7 @@ impl Running {
         let (mut services, failures) = Services::open(ports, limits, &groups, &edge, admin);
         let first_records = settings.first_records;
         let close_ports = services.users.stop_signal();
-        let background = Background { timekeeper, first_records, is_confirmed, is_drained, close_ports };
+        let background = Background { timekeeper, first_records, is_confirmed, is_isolated, close_ports };
         let kv = groups.first.map(|first| first.kv);
         background.start(&mut services.tasks, (&context, kv.clone()), &node, &environment);
         Ok(Running { clock: clock(), host, access, payments, payer, kv, writer, services, failures, context })
@@ -322,27 +326,45 @@ struct Ports {
     /// For the other storage nodes, and for all nodes.
     members: Option<[Incoming; 2]>,
     etcd: Option<Incoming>,
-    edge: Option<Incoming>,
-    link: Option<Incoming>,
+    users: Option<UserSockets>,
     admin: Incoming,
 }
 
 impl Ports {
-    async fn bind(net: &dyn Net, node: &Node, cluster: &Cluster) -> Result<Ports> {
-        let issues = node.plays(NodeRole::Access);
-        let opens = node.plays(NodeRole::Opener);
+    async fn bind(environment: &Environment, node: &Node, cluster: &Cluster) -> Result<Ports> {
+        let net = &*environment.net;
         let at = |address| listen(net, node, address);
         let stores = cluster.is_storage_node(node.id);
         let members = if stores { Some([at(&node.raft).await?, at(&node.peers).await?]) } else { None };
         let etcd = if cluster.is_voter(node.id) { Some(at(&node.etcd).await?) } else { None };
-        let edge = if node.has_users() { Some(listen(net, node, &node.edge).await?) } else { None };
-        let link = match &node.link {
-            // Over one link a user shakes and opens.
-            Some(address) if issues && opens => Some(listen(net, node, address).await?),
-            _ => None,
-        };
-        Ok(Ports { members, etcd, edge, link, admin: listen(net, node, &node.admin).await? })
+        let users =
+            if node.has_users() { Some(bind_for_users(environment, node, cluster).await?) } else { None };
+        Ok(Ports { members, etcd, users, admin: listen(net, node, &node.admin).await? })
     }
+}
+
+async fn bind_for_users(environment: &Environment, node: &Node, cluster: &Cluster) -> Result<UserSockets> {
+    let net = &*environment.net;
+    let socket = |address: &str, bound| Socket {
+        address: node.listens_at(address),
+        bound: Some(bound),
+        needs_site_in: None,
+    };
+    let edge = socket(&node.edge, listen(net, node, &node.edge).await?);
+    let link = match &node.link {
+        // Over one link a user shakes and opens.
+        Some(address) if node.plays(NodeRole::Access) && node.plays(NodeRole::Opener) => {
+            Some(socket(address, listen(net, node, address).await?))
+        }
+        _ => None,
+    };
+    // Another program may still hold this port, and the node must vote all the same.
+    let site = cluster.site_listens_at(node).map(|address| Socket {
+        address,
+        bound: None,
+        needs_site_in: environment.tls.clone(),
+    });
+    Ok(UserSockets { edge, site, link })
 }
 
 async fn listen(net: &dyn Net, node: &Node, address: &str) -> Result<Incoming> {
@@ -394,13 +416,16 @@ impl Services {
             tasks.run(keeper, Keeper::run);
             tasks.run(Mover { host: Arc::clone(host), view, kv }, Mover::run);
         }
-        if let Some(to_edge) = ports.edge {
-            let to_users = Port { fast_path: Some(access::edge::fast_path(edge)), ..limits.edge };
-            users.serve(to_edge, access::edge::router(Arc::clone(edge)), to_users);
-        }
-        if let Some(to_link) = ports.link {
-            let edge = Arc::clone(edge);
-            users.spawn(|stopped| access::link::serve(edge, to_link, limits.link, stop_of(stopped)));
+        if let Some((sockets, state)) = ports.users.zip(admin.user_ports.clone()) {
+            let server = UserServer {
+                net: Arc::clone(&admin.net),
+                edge: Arc::clone(edge),
+                sockets,
+                edge_port: limits.edge,
+                link_port: limits.link,
+                state,
+            };
+            users.spawn(|stopped| server.run(stopped));
         }
         if admin.cluster.office.is_some() {
             tasks.run((Arc::clone(&admin.access), Arc::clone(&admin.store)), participants::keep_saved);

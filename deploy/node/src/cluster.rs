@@ -3,6 +3,7 @@
 pub(crate) mod first_zone;
 pub(crate) mod members;
 pub(crate) mod nodes;
+pub(crate) mod reserve;
 pub(crate) mod restored;
 pub(crate) mod saver;
 pub mod snapshot;

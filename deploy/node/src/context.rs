@@ -43,11 +43,13 @@ use crate::payouts::mandates::PayoutFacts;
 use crate::payouts::payer::PayerRole;
 use crate::payouts::rules::Build;
 use crate::peers::node_list::NodeList;
+use crate::peers::own_zone::OwnZone;
 use crate::peers::placement::PlacementView;
 use crate::peers::timekeeper::Links;
 use crate::peers::upgraded::{Answers, CAMPAIGNS, CASH, EDITIONS, MOVES, PUBLIC_PAGE, PURSES};
 use crate::process::storage::Storage;
 use crate::tally::ClaimCache;
+use crate::user_ports::PortState;
 
 /// Reads the body of a command. `Invalid` if it is longer than its route allows.
 pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
@@ -105,6 +107,9 @@ pub struct AdminContext {
     /// `None` unless the node is a payer.
     pub(crate) payer: Option<Arc<PayerRole>>,
     pub drained: watch::Sender<bool>,
+    pub(crate) own_zone: Arc<OwnZone>,
+    /// `None` unless users call this node.
+    pub(crate) user_ports: Option<PortState>,
     pub refusals: [(&'static str, Arc<RefusalCounters>); 6],
     pub tls: Option<Arc<Tls>>,
     /// Held while a statement is made, which reads all rows of a build.

@@ -146,6 +146,10 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
             json(Box::pin(deletion::delete((&*admin.kv, admin.node), parse(build)?, &request, asked)).await?)
         }
         (_, words @ ["pins", ..]) => Box::pin(pins(&admin, holder.as_ref(), words, body)).await,
+        ("GET", ["time"]) => {
+            admin.links.note_call(holder.as_ref(), admin.clock.uptime());
+            json(admin.clock.readings())
+        }
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call @ (_, words) => {
             let body = receive(words, body).await?;
@@ -182,7 +186,6 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         }
         ["status"] => json(admin.report()),
         ["machine"] => local(|| machine::report(admin)),
-        ["time"] => json(admin.clock.readings()),
         ["zones"] => json(zones::zones(admin).await?),
         ["nodes"] => local(|| Ok(nodes::report(admin))),
         ["placement"] => json(admin.placement.read(kv).await?.0),
@@ -268,6 +271,9 @@ async fn change(
         ("POST", ["zones", zone, verb @ ("failover" | "restore")]) => {
             let wanted = if *verb == "restore" { ZoneState::Active } else { ZoneState::Failed };
             json(zones::operate(admin, parse(zone)?, wanted, &parse_json(body)?).await?)
+        }
+        ("POST", ["zones", zone, "record"]) => {
+            json(zones::take_record(admin, parse(zone)?, parse_json(body)?).await?)
         }
         ("POST", ["drain"]) => json(members::drain(&admin.host, &admin.drained, &parse_json(body)?).await),
         ("POST", ["nodes"]) => json(Box::pin(nodes::change(admin, &parse_json(body)?)).await?),

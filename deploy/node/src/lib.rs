@@ -24,8 +24,9 @@ pub mod process;
 mod span;
 mod tally;
 mod tasks;
+mod user_ports;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::config::{Cluster, Node};
@@ -49,8 +50,10 @@ use crate::process::storage::RocksStorage;
 const LOOKUPS_MAX: usize = 32;
 
 /// The choices of a node's process that `cluster.toml` does not have.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub struct ServeOptions {
+    /// The file from which the running node rereads the public addresses.
+    pub cluster_file: Option<PathBuf>,
     /// True if the node may start without certificates or an admin token, and accept connections without TLS.
     pub insecure: bool,
     /// The office's pages, for a node that serves it.
@@ -63,12 +66,14 @@ pub struct ServeOptions {
 /// Runs one node until it is told to stop. Only an `insecure` node starts without certificates or an admin
 /// token, or accepts connections without TLS.
 pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> {
-    serve(Cluster::load(cluster_file)?, id, ServeOptions { insecure, ..ServeOptions::default() }).await
+    let options =
+        ServeOptions { cluster_file: Some(cluster_file.to_owned()), insecure, ..ServeOptions::default() };
+    serve(Cluster::load(cluster_file)?, id, options).await
 }
 
 /// Works like [`run`], for a cluster that is loaded.
 pub async fn serve(cluster: Cluster, id: NodeId, options: ServeOptions) -> Result<()> {
-    let ServeOptions { insecure, site, probe_port, is_on_volume } = options;
+    let ServeOptions { cluster_file, insecure, site, probe_port, is_on_volume } = options;
     health::metrics::count_panics();
     if let Some(command) = &cluster.node(id)?.unwrap_command {
         world::wrap::unwrap_by(command);
@@ -121,7 +126,9 @@ pub async fn serve(cluster: Cluster, id: NodeId, options: ServeOptions) -> Resul
         probes.attach(running.context());
     }
     tracing::info!(node = %id, "started");
+    let follows_file = peers::site::follow_file(cluster_file, Arc::clone(&running.context().nodes));
     let ended = tokio::select! {
+        never = follows_file => match never {},
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
         failure = running.failed() => Err(failure),

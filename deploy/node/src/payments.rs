@@ -181,13 +181,13 @@ impl Payments {
         self.settler.load_full()
     }
 
-    /// Waits for a build, then runs the opener and settler until `stopped`. While the node is `drained`, the
+    /// Waits for a build, then runs the opener and settler until `stopped`. While the node `rests`, the
     /// settler finishes its batch and takes no more.
     pub(super) async fn run(
         self: Arc<Self>,
         others: Arc<Neighbours>,
         stopped: watch::Receiver<bool>,
-        drained: watch::Receiver<bool>,
+        rests: watch::Receiver<bool>,
     ) {
         self.serve_purses(&others);
         // Those of a run that ended in a panic hear no more of the event.
@@ -210,7 +210,7 @@ impl Payments {
                 }
                 // Also while KvSvr does not answer.
                 followed.served.values_mut().for_each(|served| served.forget(self.clock.now()));
-                let settles = is_due && !*drained.borrow() && !self.paused.load(Ordering::Relaxed);
+                let settles = is_due && !*rests.borrow() && !self.paused.load(Ordering::Relaxed);
                 self.settle(&mut settling, settles);
                 // Either way it is time to look.
                 let _ = tokio::time::timeout(LOOK_EVERY, readings.changed()).await;

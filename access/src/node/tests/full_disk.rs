@@ -22,15 +22,35 @@ async fn journalled(scene: &Deployment) -> usize {
     entries
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_reports_a_full_disk_and_journals_every_winner_once_there_is_room() {
-    let (mut scene, users) = scene(&[(0, &["a1"], 100)], MOMENT_MS).await;
-    let is_full = Arc::new(AtomicBool::new(false));
-    let lacks_room = Arc::clone(&is_full);
+/// Gives the nodes disks whose writes fail in this way while the returned flag is set.
+fn spoil(scene: &mut Deployment, fault: io::ErrorKind) -> Arc<AtomicBool> {
+    let is_spoiled = Arc::new(AtomicBool::new(false));
+    let fails = Arc::clone(&is_spoiled);
     scene.disk = Arc::new(HookedDisk(move |access| match access {
-        Access::Write if lacks_room.load(Ordering::Relaxed) => Err(io::ErrorKind::StorageFull.into()),
+        Access::Write if fails.load(Ordering::Relaxed) => Err(fault.into()),
         _ => Ok(()),
     }));
+    is_spoiled
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_starts_on_a_disk_that_it_cannot_write_issues_nothing_until_it_can() {
+    let (mut scene, users) = scene(&[(0, &["a1"], 100)], MOMENT_MS).await;
+    let is_read_only = spoil(&mut scene, io::ErrorKind::ReadOnlyFilesystem);
+    is_read_only.store(true, Ordering::Relaxed);
+    let node = scene.start("a1");
+    eventually("it reports the disk", || node.obstacle() == Some(Obstacle::NoJournal)).await;
+    assert_eq!(users.take(&node, 5).await, 0);
+
+    is_read_only.store(false, Ordering::Relaxed);
+    eventually("it serves", || node.obstacle().is_none()).await;
+    assert_eq!(users.take(&node, 5).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_full_disk_issues_nothing_and_journals_every_winner_once_there_is_room() {
+    let (mut scene, users) = scene(&[(0, &["a1"], 100)], MOMENT_MS).await;
+    let is_full = spoil(&mut scene, io::ErrorKind::StorageFull);
     let node = scene.start("a1");
     eventually("it serves", || node.status().boot_epoch.is_some()).await;
 
@@ -38,6 +58,8 @@ async fn a_node_reports_a_full_disk_and_journals_every_winner_once_there_is_room
     assert_eq!(users.take(&node, 5).await, 5);
     eventually("it reports the disk", || node.obstacle() == Some(Obstacle::DiskFull)).await;
     assert_eq!(journalled(&scene).await, 0);
+    assert_eq!(node.shake(UserId(u64::MAX), None), Shaken::Closed { reason: None, next_slot_at: None });
+    eventually("it has returned its stock", || held(&node) == 0).await;
 
     is_full.store(false, Ordering::Relaxed);
     eventually("it serves again", || node.obstacle().is_none()).await;

@@ -110,7 +110,7 @@ where
     }
 
     fn admit(&mut self, connection: Connection) {
-        let Some(permit) = self.listener.admit(connection.peer()) else { return };
+        let Some(permit) = self.listener.admit(&connection) else { return };
         if self.listener.is_plain() {
             self.serve(connection, permit);
         } else if let Some(handshake) = permit.admit_handshake(self.handshakes.len()) {

@@ -5,7 +5,6 @@
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -50,6 +49,7 @@ pub(super) struct Listener {
     security: Security,
     preferred: HttpVersion,
     proxies: Arc<Proxies>,
+    site_proxies: Arc<Proxies>,
     pub threads: Option<Arc<UserThreads>>,
     opened: Instant,
     stopping: AtomicBool,
@@ -63,7 +63,8 @@ pub(super) struct Listener {
 
 impl Listener {
     pub fn new(port: Port) -> Arc<Listener> {
-        let Port { limits, refusals, busy, fast_path, security, preferred, proxies, threads } = port;
+        let Port { limits, refusals, busy, fast_path, security, preferred, proxies, site_proxies, threads } =
+            port;
         let connections = (limits.connections / 2).clamp(2, HANDSHAKES_MAX);
         let under_way = Limits { connections, connections_per_source: connections / 2, ..limits };
         Arc::new(Listener {
@@ -73,6 +74,7 @@ impl Listener {
             security,
             preferred,
             proxies,
+            site_proxies,
             threads,
             opened: Instant::now(),
             stopping: AtomicBool::new(false),
@@ -83,11 +85,13 @@ impl Listener {
         })
     }
 
-    pub fn admit(self: &Arc<Listener>, peer: Option<SocketAddr>) -> Option<ConnectionPermit> {
+    pub fn admit(self: &Arc<Listener>, connection: &Connection) -> Option<ConnectionPermit> {
+        let peer = connection.peer();
+        let proxies = if connection.is_at_site { &self.site_proxies } else { &self.proxies };
         let now_ms = self.now_ms();
-        let source = peer.map(|peer| self.proxies.source(peer.ip())).unwrap_or_default();
-        let forwards = peer.is_some_and(|peer| self.proxies.forwards(peer.ip()));
-        let caller = self.common.caller(source, forwards.then(|| Arc::clone(&self.proxies)));
+        let source = peer.map(|peer| proxies.source(peer.ip())).unwrap_or_default();
+        let forwards = peer.is_some_and(|peer| proxies.forwards(peer.ip()));
+        let caller = self.common.caller(source, forwards.then(|| Arc::clone(proxies)));
         let listener = Arc::clone(self);
         let activity = Activity::new(now_ms);
         let dismissal = Notify::new();

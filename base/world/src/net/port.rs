@@ -33,6 +33,8 @@ pub struct Port {
     pub preferred: HttpVersion,
     /// Proxies in front of it.
     pub proxies: Arc<Proxies>,
+    /// The same, for connections [at the site](super::Connection::at_site).
+    pub site_proxies: Arc<Proxies>,
     /// Threads that accept and serve the connections. With `None`, the current runtime does.
     pub threads: Option<Arc<UserThreads>>,
 }
@@ -47,6 +49,7 @@ impl From<Limits> for Port {
             security: Security::Plain,
             preferred: HttpVersion::Http2,
             proxies: Arc::default(),
+            site_proxies: Arc::default(),
             threads: None,
         }
     }

@@ -5,6 +5,7 @@
 //!   FOLDER/ca.crt               trusted CAs: two while one replaces the other
 //!   FOLDER/NAME.crt NAME.key    certificate (followed by its chain) and key of a node or a person
 //!   FOLDER/edge.crt edge.key    for users' ports, from a CA that phones trust; default: NAME's
+//!   FOLDER/site.crt site.key    for the port that phones call; default: as for users' ports
 //!   FOLDER/office.crt .key      for the office, from a CA that the staff's browsers trust; default: NAME's
 //!   FOLDER/NAME-office.crt .key the same for NAME alone, such as the treasury, whose key no node may have
 //! ```
@@ -20,6 +21,7 @@
 
 pub(super) mod dial;
 mod files;
+mod keys;
 mod revocation;
 
 use std::collections::BTreeSet;
@@ -30,30 +32,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{StoresServerSessions, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
 
+use self::files::Files;
 pub use self::files::PublicCertificate;
-use self::files::{File, Files, content, facts, private_key, unfit, wrong};
-use self::revocation::RevocationCheck;
+use self::keys::Keys;
 use super::certificate::{Certificate, chain};
 use super::identity::{Fingerprint, PeerIdentity, Revoked, refused};
 use super::transport::Connection;
 use crate::UnixMs;
 use crate::disk::Disk;
-use crate::subject::Subject;
 
 #[cfg(test)]
 mod tests;
@@ -62,9 +57,6 @@ mod tests;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// First byte of a connection that begins with a handshake.
 const HANDSHAKE_RECORD: u8 = 22;
-/// Names of the protocols in a handshake (ALPN).
-const HTTP_1: &[u8] = b"http/1.1";
-const HTTP_2: &[u8] = b"h2";
 
 /// Version of HTTP that a port chooses when a client offers both.
 ///
@@ -114,6 +106,7 @@ impl Security {
         let acceptors = match self {
             Security::Members(_) => &keys.members,
             Security::Office(_) => &keys.office,
+            Security::Users(_) if connection.is_at_site => &keys.site,
             Security::Users(_) | Security::Plain => &keys.users,
         };
         let peer = connection.peer();
@@ -130,34 +123,6 @@ impl Security {
         secured.identity = identity;
         secured.owes_close_notify = true;
         Ok(secured)
-    }
-}
-
-/// One server's side of the handshake, in both orders of the versions of HTTP.
-struct Acceptors {
-    http1_first: TlsAcceptor,
-    http2_first: TlsAcceptor,
-}
-
-impl Acceptors {
-    fn new(mut config: ServerConfig, names_member: bool) -> Acceptors {
-        // The ticket resumes nothing. It tells a member that its certificate was accepted. Members wait for it
-        // only if the server's certificate names a member, so other servers save the packet.
-        config.session_storage = Arc::new(NoSessions);
-        config.send_tls13_tickets = usize::from(names_member);
-        let offering = |protocols: [&[u8]; 2]| {
-            let mut config = config.clone();
-            config.alpn_protocols = protocols.map(<[u8]>::to_vec).into();
-            TlsAcceptor::from(Arc::new(config))
-        };
-        Acceptors { http1_first: offering([HTTP_1, HTTP_2]), http2_first: offering([HTTP_2, HTTP_1]) }
-    }
-
-    fn preferring(&self, version: HttpVersion) -> &TlsAcceptor {
-        match version {
-            HttpVersion::Http1 => &self.http1_first,
-            HttpVersion::Http2 => &self.http2_first,
-        }
     }
 }
 
@@ -182,17 +147,6 @@ struct Loaded {
     /// True while the files on disk differ from those in use.
     is_behind: bool,
     keys: Arc<Keys>,
-}
-
-struct Keys {
-    client: Arc<ClientConfig>,
-    members: Acceptors,
-    users: Acceptors,
-    office: Acceptors,
-    own: Certificate,
-    expires: UnixMs,
-    expires_first: Option<PublicCertificate>,
-    edge_is_rsa: bool,
 }
 
 impl fmt::Debug for Tls {
@@ -244,6 +198,11 @@ impl Tls {
     /// Returns the certificate that [`Tls::expires`] is about; `None` if it is one of the cluster's.
     pub fn expires_first(&self) -> Option<PublicCertificate> {
         self.keys().expires_first
+    }
+
+    /// Returns the earliest expiry in the chain of `site.crt`, if that is in use. [`Tls::expires`] leaves it out.
+    pub fn site_expires(&self) -> Option<UnixMs> {
+        self.keys().site_expires
     }
 
     /// Returns true if users' ports present a certificate with an RSA key.
@@ -331,125 +290,6 @@ impl Tls {
             greeted => greeted,
         }
     }
-}
-
-/// Has servers send tickets, and resumes nothing.
-#[derive(Debug)]
-struct NoSessions;
-
-impl StoresServerSessions for NoSessions {
-    fn put(&self, _id: Vec<u8>, _session: Vec<u8>) -> bool {
-        true
-    }
-
-    fn get(&self, _id: &[u8]) -> Option<Vec<u8>> {
-        None
-    }
-
-    fn take(&self, _id: &[u8]) -> Option<Vec<u8>> {
-        None
-    }
-
-    fn can_cache(&self) -> bool {
-        true
-    }
-}
-
-impl Keys {
-    /// Builds the TLS configurations from the files. The error names the file that is missing or wrong.
-    fn from_files(files: &Files, name: &str, cluster: &str, revoked: &Revoked) -> io::Result<Keys> {
-        let [authorities, own, own_key, edge, edge_key, office, office_key] = &files.0;
-        // A person serves no port, so the nodes' files in the same folder must not stop a command.
-        let is_node = matches!(holder(own, name, cluster)?, Subject::Node { .. });
-        let (for_users, key_for_users) =
-            if is_node && edge.bytes.is_ok() { (edge, edge_key) } else { (own, own_key) };
-        let serves_office = is_node || !office.path.ends_with(PublicCertificate::Office.file_name());
-        let (for_office, key_for_office) =
-            if serves_office && office.bytes.is_ok() { (office, office_key) } else { (own, own_key) };
-        let (expires, expires_first) = first_expiry(authorities, own, for_users, for_office)?;
-
-        let mut roots = RootCertStore::empty();
-        let provider = provider();
-        for authority in chain(content(authorities)?)? {
-            roots.add(authority).map_err(|error| wrong(&authorities.path, &error))?;
-        }
-        let roots = Arc::new(roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        let verifier = verifier.build().map_err(|error| wrong(&authorities.path, &error))?;
-        let verifier: Arc<dyn ClientCertVerifier> =
-            Arc::new(RevocationCheck { inner: verifier, revoked: Arc::clone(revoked) });
-        let known = "the provider speaks TLS 1.2 and 1.3";
-        let server = |versions: &[&'static SupportedProtocolVersion],
-                      callers: Arc<dyn ClientCertVerifier>,
-                      (certificate, key): (&File, &File)| {
-            let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
-            let builder = builder.with_protocol_versions(versions).expect(known);
-            let config = builder.with_client_cert_verifier(callers);
-            let config = config.with_single_cert(chain(content(certificate)?)?, private_key(key)?);
-            let config = config.map_err(|error| unfit(certificate, key, &error))?;
-            let names_member = facts(certificate)?[0].subject(cluster).is_some();
-            io::Result::Ok(Acceptors::new(config, names_member))
-        };
-        let members = server(&[&TLS13], verifier, (own, own_key))?;
-        let users =
-            server(&[&TLS13, &TLS12], WebPkiClientVerifier::no_client_auth(), (for_users, key_for_users))?;
-        let office =
-            server(&[&TLS13, &TLS12], WebPkiClientVerifier::no_client_auth(), (for_office, key_for_office))?;
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
-        let client = client.with_protocol_versions(&[&TLS13]).expect(known).with_root_certificates(roots);
-        let client = client.with_client_auth_cert(chain(content(own)?)?, private_key(own_key)?);
-        let mut client = client.map_err(|error| wrong(&own_key.path, &error))?;
-        client.resumption = Resumption::disabled();
-        let own = facts(own)?.remove(0);
-        let edge_is_rsa = facts(for_users)?[0].is_rsa;
-        Ok(Keys {
-            client: Arc::new(client),
-            members,
-            users,
-            office,
-            own,
-            expires,
-            expires_first,
-            edge_is_rsa,
-        })
-    }
-}
-
-/// Returns the person, or the node `name`, whom a certificate of this cluster names.
-fn holder(file: &File, name: &str, cluster: &str) -> io::Result<Subject> {
-    let own = facts(file)?.remove(0);
-    match own.subject(cluster) {
-        None => {
-            let names = if own.names.is_empty() { "none".to_owned() } else { own.names.join(", ") };
-            let named = format!("it names no node or person of cluster {cluster}; its URIs are: {names}");
-            Err(wrong(&file.path, &named))
-        }
-        Some(Subject::Node { node, .. }) if node.to_string() != name => {
-            Err(wrong(&file.path, &format!("it is the certificate of {node}, not of {name}")))
-        }
-        Some(subject) => Ok(subject),
-    }
-}
-
-/// Returns the earliest expiry, and its certificate unless one of the cluster's expires as early.
-fn first_expiry(
-    authorities: &File,
-    own: &File,
-    for_users: &File,
-    for_office: &File,
-) -> io::Result<(UnixMs, Option<PublicCertificate>)> {
-    // One valid CA is enough, so the CA that expires last counts.
-    let last = facts(authorities)?.iter().map(|authority| authority.expires).max();
-    let mut ends = Vec::from_iter(last.map(|expires| (expires, None)));
-    let chains = [
-        (own, None),
-        (for_users, Some(PublicCertificate::Edge)),
-        (for_office, Some(PublicCertificate::Office)),
-    ];
-    for (file, public) in chains {
-        ends.extend(facts(file)?.iter().map(|certificate| (certificate.expires, public)));
-    }
-    Ok(ends.into_iter().min_by_key(|(expires, _)| *expires).expect("there is a certificate"))
 }
 
 /// Checks that a port could present this certificate chain with this key, both in PEM.

@@ -46,6 +46,8 @@ pub struct Connection {
     expedites: bool,
     /// True if this is a server's end of TLS, which announces its close (RFC 8446, 6.1).
     pub(super) owes_close_notify: bool,
+    /// True if it arrived at the port that phones call.
+    pub(super) is_at_site: bool,
 }
 
 /// Every served connection ends here. Dropping never waits, so a client that has stopped reading gets no
@@ -74,6 +76,7 @@ impl Connection {
             lent: None,
             expedites: false,
             owes_close_notify: false,
+            is_at_site: false,
         }
     }
 
@@ -88,6 +91,13 @@ impl Connection {
     #[must_use]
     pub fn from_peer(mut self, identity: Arc<PeerIdentity>) -> Connection {
         self.identity = Some(identity);
+        self
+    }
+
+    /// Marks a connection that arrived at the port for phones. A users' listener shows it the site's certificate.
+    #[must_use]
+    pub fn at_site(mut self) -> Connection {
+        self.is_at_site = true;
         self
     }
 

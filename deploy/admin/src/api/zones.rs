@@ -6,7 +6,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use ticket::control::ZoneRecord;
 use world::{Epoch, NodeId, UnixMs, ZoneId};
+
+use super::activity::Symptom;
 
 /// A part of a zone's work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,6 +50,22 @@ pub enum ZoneHealth {
     Lost,
 }
 
+/// The state of the ports at which a node serves users.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum UserPorts {
+    Open,
+    /// They are closed until the node reaches another zone again.
+    Isolated,
+    /// They are closed until the zone is restored, or another zone is lost.
+    FailedOver,
+    /// The node cannot listen at one of them, and keeps trying.
+    Blocked {
+        address: String,
+        error: String,
+    },
+}
+
 /// The judgement of one zone. The default is that of a zone in which all nodes serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judgement {
@@ -54,6 +73,12 @@ pub struct Judgement {
     pub cannot: BTreeSet<Duty>,
     /// Nodes that do not answer, or do not serve.
     pub nodes_down: Vec<NodeId>,
+    /// Present while the zone is half alive, whatever it can do at this moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub symptom: Option<Symptom>,
+    /// True while it serves in spite of a failover. [`ZoneReport`] has the field on the wire.
+    #[serde(skip)]
+    pub steps_in: bool,
 }
 
 impl Judgement {
@@ -91,6 +116,9 @@ pub struct ZoneReport {
     pub serving: bool,
     #[serde(default)]
     pub drained: bool,
+    /// True while it is failed over, and yet leads and serves because another zone cannot.
+    #[serde(default)]
+    pub steps_in: bool,
     pub nodes: Vec<NodeId>,
     /// Absent from nodes of version 0.2.0 and earlier.
     #[serde(flatten)]
@@ -159,4 +187,10 @@ pub struct ZoneOutcome {
     /// Troubles that remain after the operation, each with its fix.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The zone's record as it is stored. The command carries it to the zone's nodes. Absent from a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<ZoneRecord>,
+    /// The zone's nodes to which the command could not carry the record. They learn of it from the quorum, if at all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_told: Vec<NodeId>,
 }

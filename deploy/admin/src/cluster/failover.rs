@@ -1,10 +1,12 @@
 //! Decides whether a zone can safely be failed over or restored, and what to write. Pure.
 //!
-//! The nodes of a failed zone keep what they claimed and claim nothing more. The other zones claim the
-//! packets that fall due.
+//! The nodes of a failed zone serve no user, lead no group and claim nothing. They still vote, and [`reserve`] lets
+//! them step in when another zone is lost.
 //!
 //! Invariants: a lost zone can be failed over whenever the other two vote. Any other zone can only while the
 //! other two issue packets. Nothing here ever moves a claim.
+
+pub mod reserve;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +58,8 @@ pub enum Guard {
     #[error("there is no zone {0}")]
     UnknownZone(ZoneId),
     #[error(
-        "zone {0} is serving, so a failover would only keep packets from its users; add --force to do it \
-         anyway"
+        "zone {0} is serving, and a failover would send its users to the other two zones; if it is slow or \
+         unsteady, add --force"
     )]
     Serves(ZoneId),
     #[error(
@@ -113,21 +115,16 @@ pub fn decide(
     wanted: ZoneState,
 ) -> Result<Operation, Guard> {
     let record = &view.zones.get(&zone).ok_or(Guard::UnknownZone(zone))?.record;
+    let is_done = record.is_failed_over() == (wanted == ZoneState::Failed);
     if let Some(name) = &request.operation {
-        let is_last = record.operations.last() == Some(name) && record.state == wanted;
+        let is_last = record.operations.last() == Some(name) && is_done;
         if record.operations.contains(name) && !is_last {
             return Err(Guard::Superseded(zone));
         }
     }
     let unchanged = view.zones.iter().map(|(zone, seen)| (*zone, seen.revision)).collect();
-    if record.state == wanted {
-        return Ok(Operation {
-            zone,
-            record: record.clone(),
-            unchanged,
-            is_done: true,
-            warnings: Vec::new(),
-        });
+    if is_done {
+        return Ok(Operation { zone, record: record.clone(), unchanged, is_done, warnings: Vec::new() });
     }
     let own = view.health.get(&zone).ok_or(Guard::UnknownZone(zone))?;
     let mut warnings = Vec::new();
@@ -159,12 +156,13 @@ pub fn decide(
         reason: request.reason.clone(),
         at_ms: view.now,
         operations: operations.split_off(surplus),
+        steps_in: false,
     };
     Ok(Operation { zone, record, unchanged, is_done: false, warnings })
 }
 
 fn check_none_failed(view: &View) -> Result<(), Guard> {
-    let failed = view.zones.iter().find(|(_, seen)| seen.record.state == ZoneState::Failed);
+    let failed = view.zones.iter().find(|(_, seen)| seen.record.is_failed_over());
     failed.map_or(Ok(()), |(open, _)| Err(Guard::AnotherOpen { open: *open }))
 }
 

@@ -4,8 +4,10 @@
 //! zone costs no group its quorum.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::Method;
 use serde::Serialize;
 use world::{NodeId, ZoneId};
@@ -15,9 +17,13 @@ use crate::api::{DrainReport, DrainRequest, GroupMove, NodeReport, ZoneHealth, Z
 use crate::config::{Cluster, Node};
 use crate::connection::{Connected, operation_name};
 use crate::error::{ErrorKind, OpError, Result};
-use crate::http::json_body;
+use crate::http::{admin_call, json_body};
 
-/// Sends `failover` or `restore`. `Refused` if a safety check fails; see also [`Connected::command`].
+/// Time that a node has to take a zone's record.
+const CARRY_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// Sends `failover` or `restore`, and carries the stored record to the zone's nodes, which may not hear the quorum.
+/// `Refused` if a safety check fails; see also [`Connected::command`].
 pub async fn request(
     connected: &Connected,
     zone: ZoneId,
@@ -28,7 +34,30 @@ pub async fn request(
     let request = ZoneRequest { operation: Some(operation_name()?), ..request };
     let hint = format!("check `hongbao zone list`, or repeat `hongbao zone {verb} {zone}`");
     let last = |node: NodeId| node.zone() == zone;
-    connected.command(last, &format!("/v1/zones/{zone}/{verb}"), (&request, request.dry_run), &hint).await
+    let path = format!("/v1/zones/{zone}/{verb}");
+    let command = connected.command::<ZoneOutcome>(last, &path, (&request, request.dry_run), &hint);
+    let (outcome, discovered) = tokio::join!(command, discovery::discover(connected));
+    let mut outcome = outcome?;
+    if let Some(record) = &outcome.record {
+        outcome.not_told = carry(discovered.as_ref().unwrap_or(connected), zone, json_body(record)?).await;
+    }
+    Ok(outcome)
+}
+
+/// Sends a zone's record to each of its nodes, and returns those that did not take it.
+async fn carry(connected: &Connected, zone: ZoneId, record: Bytes) -> Vec<NodeId> {
+    let path = &format!("/v1/zones/{zone}/record");
+    let tell = |node: &Node| {
+        let id = node.id;
+        let mut client = connected.client(node);
+        let record = record.clone();
+        async move {
+            let told = admin_call::<bool>(&mut client, Method::POST, path, record, CARRY_WITHIN).await;
+            told.is_err().then_some(id)
+        }
+    };
+    let nodes = connected.cluster.nodes.iter().filter(|node| node.id.zone() == zone);
+    join_all(nodes.map(tell)).await.into_iter().flatten().collect()
 }
 
 #[derive(Debug, Serialize)]

@@ -14,8 +14,8 @@ use world::wrap::Wraps;
 
 /// Distance from a node's admin port to the default port of its probes: 7003 and 7008.
 const PROBES_ABOVE_ADMIN: u16 = 5;
-/// Time for which a stopped node keeps its pod, so that the balancers can notice. Its address refuses their calls
-/// meanwhile, and they go elsewhere at once. Calls to the address of a pod that is gone wait for a timeout.
+/// Time for which a stopped node keeps its pod, so that its service can notice. Its address refuses calls
+/// meanwhile, and phones go elsewhere at once. Calls to the address of a pod that is gone wait for a timeout.
 const POD_LINGERS: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Args)]
@@ -46,6 +46,7 @@ impl Serve {
     pub(super) async fn run(self) -> Result<()> {
         let identity = identity::of_service(OF_NODE);
         let options = ServeOptions {
+            cluster_file: self.cluster.clone(),
             insecure: self.insecure,
             site: Some(office::site),
             probe_port: self.probe_port,
@@ -62,9 +63,10 @@ impl Serve {
         let admin_port =
             cluster.node(id)?.admin.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         let probe_port = self.probe_port.or_else(|| admin_port?.checked_add(PROBES_ABOVE_ADMIN));
+        let options = ServeOptions { cluster_file: Some(unpacked.cluster_file()), probe_port, ..options };
         let is_in_pod = cluster.kubernetes().is_some();
         tokio::select! {
-            ended = serve(cluster, id, &identity, ServeOptions { probe_port, ..options }) => ended?,
+            ended = serve(cluster, id, &identity, options) => ended?,
             never = unpacked.follow() => match never {},
         }
         if is_in_pod {

@@ -4,17 +4,19 @@
 //! Repeating any of the commands changes nothing.
 
 use admin::api::{DrainRequest, ZoneHealth, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
-use admin::cluster::health::Advice;
+use admin::cluster::health::Guidance;
 use admin::cluster::zone::{Drained, request};
 use admin::error::{ErrorKind, Result};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
 use shell::options::Target;
 use shell::output::{Format, confirm, print, table};
-use world::text::{grouped, printable};
+use world::text::{Language, grouped, printable};
 use world::{NodeId, ZoneId};
 
 use super::dry_run::Marked;
+
+const REFUNDED: &str = "which go back to the sponsors unless those nodes return in this slot";
 
 #[derive(Debug, Subcommand)]
 pub enum ZoneCommand {
@@ -24,7 +26,7 @@ pub enum ZoneCommand {
     Drain(Drain),
     /// Let a drained zone lead and settle again
     Undrain(Drain),
-    /// Stop a lost zone from claiming packets; the other zones take over its files
+    /// Take a slow or unsteady zone out: it serves no user and leads no group, but still votes
     Failover {
         #[command(flatten)]
         operation: Operation,
@@ -32,7 +34,7 @@ pub enum ZoneCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Let a zone claim packets again after a failover
+    /// Let a zone serve and lead again after a failover
     Restore(Operation),
 }
 
@@ -85,7 +87,8 @@ async fn operate(operation: Operation, verb: &str, force: bool, format: Format) 
 }
 
 fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
-    let ZoneOutcome { zone, state, epoch, changed, frozen_packets, nodes_down, warnings } = outcome;
+    let ZoneOutcome { zone, state, epoch, changed, frozen_packets, nodes_down, warnings, not_told, .. } =
+        outcome;
     let state = if verb == "failover" { "failed over".to_owned() } else { state.to_string() };
     if !changed && !dry_run {
         return format!("zone {zone} was {state} already (epoch {epoch}); nothing changed");
@@ -96,11 +99,17 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
         return text + &naming("These nodes are still down", nodes_down);
     }
     let warnings: String = warnings.iter().map(|what| format!("\nwarning: {}", printable(what))).collect();
-    let frozen = frozen_packets.map_or_else(|| "unknown".to_owned(), |it| format!("about {}", grouped(it)));
-    format!(
-        "{text}. Its reachable nodes still hand out the packets that they hold. Packets that its unreachable nodes \
-        hold (their number is {frozen}) are refunded if they are never issued{warnings}"
-    )
+    let effect = format!(
+        "It serves no user and leads no group until `hongbao zone restore {zone}`, unless another zone is lost"
+    );
+    let frozen = match frozen_packets {
+        Some(0) => String::new(),
+        Some(count) => format!("\nIts silent nodes hold about {} packets, {REFUNDED}", grouped(*count)),
+        None => format!("\nIts silent nodes may hold packets, {REFUNDED}"),
+    };
+    let not_told =
+        naming("These nodes did not answer, and learn of it when they reach another zone", not_told);
+    format!("{text}. {effect}{not_told}{frozen}{warnings}")
 }
 
 /// Returns a further line that names these nodes, or nothing if there are none.
@@ -110,7 +119,9 @@ fn naming(what: &str, nodes: &[NodeId]) -> String {
 }
 
 fn state(report: &ZoneReport) -> String {
+    let is_half_alive = report.judgement.as_ref().is_some_and(|judgement| judgement.symptom.is_some());
     let health = match report.judgement.as_ref().map(|judgement| judgement.health) {
+        _ if is_half_alive => "HALF ALIVE",
         Some(ZoneHealth::Lost) => "LOST",
         Some(ZoneHealth::Degraded) => "DEGRADED",
         _ if report.serving => "serving",
@@ -122,19 +133,22 @@ fn state(report: &ZoneReport) -> String {
 }
 
 /// Describes a zone that needs attention, and what to do.
-fn next_step(report: &ZoneReport, advice: Option<Advice>) -> Option<String> {
+fn next_step(report: &ZoneReport, guidance: Option<Guidance>, language: Language) -> Option<String> {
+    if let Some(guidance) = guidance {
+        return Some(guidance.line(language));
+    }
     let zone = report.zone;
     let is_whole = report.serving && report.judgement.iter().all(|judgement| judgement.nodes_down.is_empty());
-    let step = match advice {
-        Some(Advice::Failover) => format!("Send its users elsewhere, and run `hongbao zone failover {zone}`"),
-        Some(Advice::Restore) => format!("It gives no packets until `hongbao zone restore {zone}`"),
-        None if report.is_failed_over() => format!("Once it serves users, run `hongbao zone restore {zone}`"),
-        None if report.drained => format!("It settles nothing until `hongbao zone undrain {zone}`"),
-        None if is_whole => return None,
-        None => "`hongbao status` says why".to_owned(),
+    let (en, zh) = match (report.drained, is_whole) {
+        (true, _) => (
+            format!("It settles nothing until `hongbao zone undrain {zone}`"),
+            format!("执行 `hongbao zone undrain {zone}` 之前，它不参与结算"),
+        ),
+        (false, false) => ("`hongbao status` says why".to_owned(), "原因见 `hongbao status`".to_owned()),
+        (false, true) => return None,
     };
-    let health = report.judgement.as_ref().map_or_else(|| state(report), ToString::to_string);
-    Some(format!("Zone {zone} is {health}. {step}."))
+    let health = report.judgement.as_ref().map_or_else(|| state(report), |own| own.describe(language));
+    Some(language.pick(format!("Zone {zone} is {health}. {en}."), format!("可用区 {zone} {health}。{zh}。")))
 }
 
 fn show(report: &ZonesReport, timezone: &str) -> String {
@@ -145,7 +159,8 @@ fn show(report: &ZonesReport, timezone: &str) -> String {
         [line.zone.to_string(), state, nodes.join(" "), changed, line.reason.clone()]
     });
     let rows = table(&["zone", "state", "nodes", "last change", "reason"], rows);
-    let steps = report.zones.iter().filter_map(|line| next_step(line, report.advice(line.zone)));
+    let language = shell::language::chosen();
+    let steps = report.zones.iter().filter_map(|line| next_step(line, report.guidance(line.zone), language));
     steps.fold(rows, |text, step| format!("{text}\n{step}"))
 }
 
@@ -235,8 +250,9 @@ mod tests {
         let well = ("active", true);
         let lost = ("active", false);
         assert!(!list([well, well, well]).contains("hongbao"));
-        assert!(list([well, lost, well]).contains("`hongbao zone failover b`"));
-        assert!(list([well, (FAILED, true), well]).contains("`hongbao zone restore b`"));
+        assert!(list([well, lost, well]).contains("no command is needed"));
+        assert!(!list([well, lost, well]).contains("zone failover"));
+        assert!(list([well, (FAILED, true), well]).contains("`hongbao zone restore b "));
         assert!(!list([well, lost, lost]).contains("zone failover"));
         assert!(!list([well, lost, (FAILED, true)]).contains("zone failover"));
     }

@@ -9,14 +9,15 @@ use admin::connection::Connected;
 use kvsvr::server::KvServer;
 use payment::deletion::{BOOKED_PREFIX, DELETED_PREFIX};
 use payment::restored::RESTORED_PREFIX;
-use ticket::control::REVOKED_KEY;
+use ticket::control::{REVOKED_KEY, ZONE_PREFIX};
 use tokio::sync::watch;
 use world::background::persist;
+use world::net::Net;
 use world::subject::NodeRole;
 
 use super::environment::Environment;
 use crate::authority::invitations;
-use crate::cluster::{first_zone, members};
+use crate::cluster::{first_zone, members, reserve};
 use crate::context::AdminContext;
 use crate::deletion::janitor::Stores;
 use crate::files::issue_journals;
@@ -28,13 +29,13 @@ use crate::payments::deposits;
 use crate::payouts::payer::PayerRole;
 use crate::peers::node_list::UserService;
 use crate::peers::timekeeper::Timekeeper;
-use crate::peers::{certificates, layout, permit};
+use crate::peers::{certificates, layout, permit, reach, site};
 use crate::tally;
 use crate::tasks::Tasks;
 
 /// The records that these tasks read from the node's mirror, beyond those of the access role.
-pub(super) const FOLLOWED_RECORDS: [&str; 6] =
-    [REVOKED_KEY, NODES_KEY, PLACEMENT_KEY, DELETED_PREFIX, BOOKED_PREFIX, RESTORED_PREFIX];
+pub(super) const FOLLOWED_RECORDS: [&str; 7] =
+    [ZONE_PREFIX, REVOKED_KEY, NODES_KEY, PLACEMENT_KEY, DELETED_PREFIX, BOOKED_PREFIX, RESTORED_PREFIX];
 
 /// The tasks' inputs beyond the node's [`AdminContext`].
 pub(super) struct Background {
@@ -42,7 +43,7 @@ pub(super) struct Background {
     pub first_records: FirstRecords,
     /// True if the disk or a voter has confirmed the layout of `cluster.toml`.
     pub is_confirmed: bool,
-    pub is_drained: watch::Receiver<bool>,
+    pub is_isolated: watch::Sender<bool>,
     /// The signal that closes the users' ports.
     pub close_ports: watch::Sender<bool>,
 }
@@ -52,20 +53,21 @@ impl Background {
     pub fn start(
         self,
         tasks: &mut Tasks,
-        (context, server): (&AdminContext, Option<KvServer>),
+        (context, server): (&Arc<AdminContext>, Option<KvServer>),
         node: &Node,
         environment: &Environment,
     ) {
-        let Background { timekeeper, first_records, is_confirmed, is_drained, close_ports } = self;
-        let AdminContext { cluster, kv, mirror, host, access, payments, journals, .. } = context;
+        let Background { timekeeper, first_records, is_confirmed, is_isolated, close_ports } = self;
+        let AdminContext { cluster, kv, mirror, host, access, payments, journals, .. } = &**context;
         let Environment { net, outside, disk, clock, tls, .. } = environment;
         let arguments = (Arc::clone(mirror), Arc::clone(kv), Arc::clone(clock));
         tasks.run(arguments, |(mirror, kv, clock)| mirror.follow(kv, clock));
+        let rests = start_zone_watch(tasks, context, (node, outside), is_isolated);
         let connected = Connected::without_token(cluster.clone(), Arc::clone(net));
         let others = Arc::new(Neighbours { node: node.id, connected, nodes: Arc::clone(&context.nodes) });
         tasks.spawn(|stopped| {
-            let arguments = (Arc::clone(payments), Arc::clone(&others), stopped.clone(), is_drained.clone());
-            persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
+            let arguments = (Arc::clone(payments), Arc::clone(&others), stopped.clone(), rests.clone());
+            persist(stopped, arguments, |(own, others, stopped, rests)| own.run(others, stopped, rests))
         });
         if !is_confirmed {
             layout::confirm_later(tasks, cluster, node.id, net);
@@ -81,7 +83,7 @@ impl Background {
             tasks.run(parts, permit::renew);
         }
         issue_journals::start_shipping(tasks, &context.nodes, node.id, net, (journals, access));
-        tasks.run((Arc::clone(host), is_drained), |(host, drained)| members::keep_drained(host, drained));
+        tasks.run((Arc::clone(host), rests), |(host, rests)| members::keep_following(host, rests));
         if node.plays(NodeRole::Control) {
             tasks.run((Arc::clone(kv), node.id.zone(), clock.now()), first_zone::register);
             let arguments = (first_records, Arc::clone(kv), others, Arc::clone(clock));
@@ -114,6 +116,31 @@ impl Background {
             start_raising_levels(tasks, context, environment);
         }
     }
+}
+
+/// Starts the tasks that follow the state of this node's zone. Returns a flag that is true while the node must
+/// neither lead nor settle.
+fn start_zone_watch(
+    tasks: &mut Tasks,
+    context: &Arc<AdminContext>,
+    (node, outside): (&Node, &Arc<dyn Net>),
+    is_isolated: watch::Sender<bool>,
+) -> watch::Receiver<bool> {
+    let AdminContext { nodes, mirror, access, own_zone, drained, .. } = &**context;
+    let arguments = (Arc::clone(own_zone), Arc::clone(mirror), node.id.zone());
+    tasks.run(arguments, |(own_zone, mirror, zone)| own_zone.follow(mirror, zone));
+    if let Some(ports) = context.user_ports.clone() {
+        tasks.run((node.id, Arc::clone(nodes), Arc::clone(outside), is_isolated), reach::watch_isolation);
+        tasks.run((Arc::clone(nodes), Arc::clone(access), ports), |(nodes, access, ports)| {
+            site::announce(nodes, access, move || ports.is_blocked())
+        });
+    }
+    if node.plays(NodeRole::Control) {
+        tasks.run(Arc::downgrade(context), reserve::keep_reserve);
+    }
+    let (rest, rests) = watch::channel(false);
+    tasks.run((drained.subscribe(), own_zone.is_out(), rest), members::note_rest);
+    rests
 }
 
 fn start_bookkeeping(tasks: &mut Tasks, context: &AdminContext) {

@@ -23,6 +23,7 @@ pub(crate) async fn register((kv, zone, now): (Arc<dyn Kv>, ZoneId, UnixMs)) {
         reason: "first start".to_owned(),
         at_ms: now,
         operations: Vec::new(),
+        steps_in: false,
     };
     while let Err(error) = records::compare_and_set(&*kv, &key, None, &record, Vec::new()).await {
         tracing::info!(%key, %error, "cannot write the zone's initial record yet; retrying");

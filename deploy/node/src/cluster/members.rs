@@ -28,7 +28,7 @@ use world::{GroupId, NodeId};
 
 const DRAINED_WITHIN: Duration = Duration::from_secs(10);
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(100);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const HANDED_OVER_WITHIN: Duration = Duration::from_millis(700);
 
 pub fn report(host: &Host, cluster: &Cluster) -> MembersReport {
     let identity = host.identity();
@@ -149,13 +149,29 @@ pub async fn rebalance(host: &Host) -> Vec<GroupMove> {
     moves.into_iter().filter(|(_, _, moved)| moved.is_ok()).map(|(group, to, _)| named(group, to)).collect()
 }
 
-/// Keeps handing over the groups that elect this node while it is drained. Never returns.
-pub(crate) async fn keep_drained(host: Arc<Host>, drained: watch::Receiver<bool>) {
+/// Sets `rests` while the node is drained or its zone is out. Returns when the node stops.
+pub(crate) async fn note_rest(
+    (mut is_drained, mut is_out, rests): (watch::Receiver<bool>, watch::Receiver<bool>, watch::Sender<bool>),
+) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        if *drained.borrow() && !led(&host).is_empty() {
-            hand_over(&host, &mut Vec::new()).await;
+        rests.send_replace(*is_drained.borrow_and_update() | *is_out.borrow_and_update());
+        tokio::select! {
+            biased;
+            Ok(()) = is_drained.changed() => {}
+            Ok(()) = is_out.changed() => {}
+            else => return,
         }
+    }
+}
+
+/// Keeps handing over the groups that elect this node while it `rests`. Returns when the node stops.
+pub(crate) async fn keep_following(host: Arc<Host>, mut rests: watch::Receiver<bool>) {
+    while rests.wait_for(|rests| *rests).await.is_ok() {
+        if !led(&host).is_empty() {
+            // A handover that hangs must not hold up that of a group which is won meanwhile.
+            let _ = tokio::time::timeout(HANDED_OVER_WITHIN, hand_over(&host, &mut Vec::new())).await;
+        }
+        tokio::time::sleep(TRY_AGAIN_AFTER).await;
     }
 }
 

@@ -25,6 +25,8 @@ use crate::health::survey::{ask_nodes, judge_zones};
 const READ_WITHIN: Duration = Duration::from_millis(2_500);
 /// Time for the other zones to elect leaders after a loss. Meanwhile they say that they do not serve.
 const HEALTHY_WITHIN: Duration = Duration::from_millis(2_500);
+/// Time in which the store answers a node that hears the quorum.
+const HEARS_WITHIN: Duration = Duration::from_millis(300);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
@@ -38,7 +40,8 @@ pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
         let serving = judgement.as_ref().is_some_and(|judgement| judgement.health == ZoneHealth::Serving);
         ZoneReport {
             zone,
-            state: state_name(record.state).to_owned(),
+            state: state_name(&record).to_owned(),
+            steps_in: record.steps_in,
             epoch: record.epoch,
             reason: record.reason,
             at_ms: record.at_ms,
@@ -77,26 +80,42 @@ pub async fn operate(
         let record = commit(&*admin.kv, &operation).await?;
         tracing::warn!(
             %zone,
-            state = state_name(record.state),
+            state = state_name(&record),
             epoch = %record.epoch,
             reason = %request.reason,
             "an operator changed the state of a zone"
         );
-        let before = view.zones.get(&zone).map_or("none", |seen| state_name(seen.record.state));
-        let after = state_name(record.state);
+        let before = view.zones.get(&zone).map_or("none", |seen| state_name(&seen.record));
+        let after = state_name(&record);
         journal::note([format!("zone {zone}: {before} -> {after}, epoch {}", record.epoch)]);
         record
     };
     let ours = request.operation.is_some() && request.operation.as_ref() == record.operations.last();
     Ok(ZoneOutcome {
         zone,
-        state: state_name(record.state).to_owned(),
+        state: state_name(&record).to_owned(),
         epoch: record.epoch,
         changed: !request.dry_run && (!operation.is_done || ours),
         frozen_packets: frozen(admin, &view, &answering, zone).await,
         nodes_down: view.health.get(&zone).map(|own| own.nodes_down.clone()).unwrap_or_default(),
         warnings: operation.warnings,
+        record: (!request.dry_run).then_some(record),
+        not_told: Vec::new(),
     })
+}
+
+/// Takes the record of this node's zone from a command. A node that hears the quorum takes the stored one instead.
+pub(crate) async fn take_record(admin: &AdminContext, zone: ZoneId, carried: ZoneRecord) -> Result<bool> {
+    if zone != admin.node.zone() {
+        return Err(OpError::new(ErrorKind::Invalid, format!("{} is not in zone {zone}", admin.node)));
+    }
+    let asked = admin.clock.uptime();
+    let key = control::zone_key(zone);
+    match tokio::time::timeout(HEARS_WITHIN, records::get::<ZoneRecord>(&*admin.kv, &key)).await {
+        Ok(Ok(Some(stored))) => admin.own_zone.stored(stored.record, asked),
+        _ => admin.own_zone.carried(carried, asked),
+    }
+    Ok(true)
 }
 
 /// Packets of the running slot that only the zone's silent nodes could issue; `None` if unknown.
@@ -165,9 +184,6 @@ fn standing(outcome: &TxnOutcome, operation: &Operation) -> Result<ZoneRecord> {
     found.filter(ours).context(ErrorKind::Conflict, late)
 }
 
-fn state_name(state: ZoneState) -> &'static str {
-    match state {
-        ZoneState::Active => "active",
-        ZoneState::Failed => "failed",
-    }
+fn state_name(record: &ZoneRecord) -> &'static str {
+    if record.is_failed_over() { "failed" } else { "active" }
 }

@@ -1,4 +1,4 @@
-//! The port for the probes of a container's runtime: `/livez` and `/readyz`, without TLS.
+//! The port for the probes of a container's runtime: `/livez`, `/readyz` and `/readyz/users`, without TLS.
 //!
 //! Invariants: liveness depends on nothing, so that a long recovery gets no node killed. However often readiness is
 //! asked for, the node asks its leaders at most once in [`KNOWN_FOR`].
@@ -8,7 +8,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use admin::api::NodeReport;
+use admin::api::{NodeReport, UserPorts};
 use admin::cluster::readiness;
 use admin::config::Node;
 use admin::connection::REPORT_WITHIN;
@@ -46,9 +46,11 @@ impl Probes {
         let incoming = incoming.context(ErrorKind::Conflict, format!("listening at {address} for probes"))?;
         let probes = Arc::new(Probes::default());
         let asked = Arc::clone(&probes);
+        let asked_for_users = Arc::clone(&probes);
         let router = Router::new()
             .route("/livez", get(async || "ok\n"))
-            .route("/readyz", get(move || async move { asked.answer().await }));
+            .route("/readyz", get(move || async move { asked.answer().await }))
+            .route("/readyz/users", get(move || async move { asked_for_users.answer_for_users().await }));
         let limits = Limits {
             connections: CONNECTIONS_MAX,
             connections_per_source: CONNECTIONS_MAX / 2,
@@ -62,6 +64,19 @@ impl Probes {
     /// Reports on this node from now on.
     pub fn attach(&self, node: &Arc<AdminContext>) {
         self.node.get_or_init(|| Arc::downgrade(node));
+    }
+
+    /// Also fails while the users' ports are not open, so that a service sends no phones here.
+    async fn answer_for_users(&self) -> (StatusCode, String) {
+        let node = self.node.get().and_then(Weak::upgrade);
+        let ports = node.and_then(|node| Some(node.user_ports.as_ref()?.report()));
+        if ports.is_some_and(|ports| ports != UserPorts::Open) {
+            return (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "not ready: its ports for users are closed\n".to_owned(),
+            );
+        }
+        self.answer().await
     }
 
     async fn answer(&self) -> (StatusCode, String) {

@@ -9,14 +9,18 @@ use admin::connection::votes;
 use admin::error::WaitReason;
 use admin::older::{DISK_SPACE, EVENT_FILES};
 use replica::status::GroupStatus;
+use ticket::control::ZoneRecord;
 use world::subject::NodeRole::{Opener, Settler};
 
 use crate::context::AdminContext;
 use crate::health::program;
 use crate::peers::{certificates, permit};
+use crate::user_ports::PortState;
 
 const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses \
      in cluster.toml";
+
+const NO_JOURNAL: &str = "a disk that takes its journal of issue, and issues nothing meanwhile: its log has the error of the last write";
 
 /// The wait of a node, for programs and for people.
 struct Wait {
@@ -57,6 +61,7 @@ impl AdminContext {
             Some(Obstacle::DiskFull) => {
                 Some(Wait { reason: WaitReason::DiskSpace, words: DISK_SPACE.to_owned() })
             }
+            Some(Obstacle::NoJournal) => Some(Wait::other(NO_JOURNAL)),
             _ if other.is_some() || !has_users => other,
             Some(Obstacle::NoAmendment) => Some(Wait::event_files()),
             Some(Obstacle::NoLoginKeys(service)) => Some(Wait::other(format!(
@@ -118,6 +123,7 @@ impl AdminContext {
             .unwrap_or_default();
         let wait = self.wait(&groups, &problems, &access, !verified.is_empty());
         let activity = Some(self.activity(&access));
+        let zone = self.own_zone.record();
         let mut report = NodeReport {
             node: self.node,
             member: self.host.identity().member.to_string(),
@@ -125,7 +131,9 @@ impl AdminContext {
             waiting_reason: wait.as_ref().map(|wait| wait.reason),
             waiting_for: wait.map(|wait| wait.words),
             drained: *self.drained.borrow(),
-            failed_over: access.failed_over,
+            failed_over: zone.as_ref().is_some_and(ZoneRecord::is_failed_over),
+            steps_in: zone.is_some_and(|zone| zone.steps_in),
+            user_ports: self.user_ports.as_ref().map(PortState::report),
             boot_epoch: access.boot_epoch,
             groups,
             problems,

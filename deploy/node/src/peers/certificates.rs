@@ -39,6 +39,7 @@ pub(crate) fn report(tls: &Tls) -> TlsReport {
         certificate: Digest(tls.certificate().fingerprint),
         expires_ms: tls.expires(),
         expires_first: tls.expires_first(),
+        site_expires_ms: tls.site_expires(),
         takes_plain: tls.takes_plain(),
         is_behind: tls.is_behind(),
         edge_is_rsa: tls.edge_is_rsa(),

@@ -11,7 +11,7 @@ use access::mirror::Mirror;
 use access::node::AccessNode;
 use access::records::{self, Versioned};
 use admin::cluster::nodes::{NODES_KEY, NodesRecord};
-use admin::config::Cluster;
+use admin::config::{Cluster, Site};
 use admin::error::Result;
 use arc_swap::ArcSwap;
 use kvsvr::api::Kv;
@@ -27,6 +27,8 @@ pub struct NodeList {
     file: Cluster,
     record: ArcSwap<NodesRecord>,
     current: ArcSwap<Cluster>,
+    /// The table `[site]` as the file has it now.
+    site: ArcSwap<Option<Site>>,
     has_left: AtomicBool,
 }
 
@@ -45,6 +47,7 @@ impl NodeList {
             file: file.clone(),
             record: ArcSwap::from_pointee(NodesRecord::of(file, None)),
             current: ArcSwap::from_pointee(file.clone()),
+            site: ArcSwap::from_pointee(file.site.clone()),
             has_left: AtomicBool::new(false),
         })
     }
@@ -56,6 +59,15 @@ impl NodeList {
 
     pub fn record(&self) -> Arc<NodesRecord> {
         self.record.load_full()
+    }
+
+    /// Returns the table `[site]` as `cluster.toml` has it now. [`NodeList::cluster`] has that of the node's start.
+    pub fn site(&self) -> Arc<Option<Site>> {
+        self.site.load_full()
+    }
+
+    pub(crate) fn set_site(&self, site: Option<Site>) {
+        self.site.store(Arc::new(site));
     }
 
     fn is_removed(&self, node: NodeId) -> bool {

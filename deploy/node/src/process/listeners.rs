@@ -8,7 +8,7 @@ use std::sync::Arc;
 use admin::config;
 use admin::error::{ErrorKind, Result};
 use replica::engine::rocks::OPEN_FILES_MAX;
-use world::net::{HttpVersion, Limits, Port, Proxies, RefusalCounters, Security, Tls, UserThreads};
+use world::net::{HttpVersion, Limits, Network, Port, Proxies, RefusalCounters, Security, Tls, UserThreads};
 
 pub const DESCRIPTORS_MIN: u64 = 4_096;
 /// For the tables of both engines, with their logs and locks.
@@ -97,6 +97,7 @@ impl Listeners {
                 // Only HTTP/1.1 has the fast path.
                 preferred: config.preferred_protocol.unwrap_or(HttpVersion::Http1),
                 proxies: Arc::clone(&proxies),
+                site_proxies: Arc::clone(&proxies),
                 ..port(Limits::for_people("edge"), wanted.min(for_each_user_port))
             },
             link: Port { proxies, ..port(Limits::for_people("link"), (2 * wanted).min(for_each_user_port)) },
@@ -104,6 +105,12 @@ impl Listeners {
             admin: port(Limits::for_people("admin"), admin),
             office: None,
         })
+    }
+
+    /// Trusts further HTTP proxies at the edge port, but not at the port for phones.
+    pub(crate) fn add_edge_proxies(&mut self, networks: &[Network]) {
+        let http = [&self.edge.proxies.http, networks].concat();
+        self.edge.proxies = Arc::new(Proxies { http, tcp: self.edge.proxies.tcp.clone() });
     }
 
     /// Adds a port for the office. Its descriptors come from the etcd port, which an event does not need.

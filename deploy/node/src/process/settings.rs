@@ -62,9 +62,11 @@ impl Settings {
         let parse =
             |key: &String| VerifyingKey::parse(key).context(ErrorKind::Invalid, "a key in cluster.toml");
         let edge = EdgeConfig::new(cluster.name.clone(), shared);
-        let mut config = cluster.listeners.clone();
-        config.proxies.extend(cluster.install.iter().flat_map(|install| &install.balancer_addresses));
-        let mut listeners = Listeners::new(descriptors, memory_bytes, &config)?;
+        let mut listeners = Listeners::new(descriptors, memory_bytes, &cluster.listeners)?;
+        if let Some(install) = &cluster.install {
+            // Its nginx calls the edge until `cluster apply` has removed it.
+            listeners.add_edge_proxies(&install.balancer_addresses);
+        }
         let first_start = cluster.first_start.clone().unwrap_or_default();
         let mut sessions = SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?);
         if let Some(login) = &first_start.login {

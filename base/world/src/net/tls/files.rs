@@ -36,8 +36,8 @@ pub(super) struct File {
     pub bytes: io::Result<Vec<u8>>,
 }
 
-/// Files as they were read: authorities, own certificate and key, those for users, those for the office.
-pub(super) struct Files(pub [File; 7]);
+/// Files as they were read: authorities, own certificate and key, and the pairs for users, the office and the site.
+pub(super) struct Files(pub [File; 9]);
 
 impl Files {
     pub fn read(disk: &dyn Disk, folder: &Path, name: &str) -> Files {
@@ -48,7 +48,9 @@ impl Files {
         let office = if has_own_office { own_office.as_str() } else { "office" };
         let office_key = format!("{office}.key");
         let office = format!("{office}.crt");
-        Files(["ca.crt", &own, &key, "edge.crt", "edge.key", &office, &office_key].map(|name| {
+        let names =
+            ["ca.crt", &own, &key, "edge.crt", "edge.key", &office, &office_key, "site.crt", "site.key"];
+        Files(names.map(|name| {
             let path = folder.join(name);
             let bytes = disk.read(&path);
             File { path, bytes }
@@ -65,8 +67,8 @@ impl Files {
     }
 
     pub fn are_at_hand(&self) -> bool {
-        let [_, _, own_key, _, edge_key, _, office_key] = &self.0;
-        [own_key, edge_key, office_key]
+        let [_, _, own_key, _, edge_key, _, office_key, _, site_key] = &self.0;
+        [own_key, edge_key, office_key, site_key]
             .into_iter()
             .all(|key| key.bytes.as_deref().map_or(true, wrap::is_at_hand))
     }

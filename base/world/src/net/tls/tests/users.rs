@@ -11,6 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::*;
 use crate::net::testing::Counted;
+use crate::net::tls::keys::{HTTP_1, HTTP_2};
 use crate::net::{Caller, FastPath, Source, Taken, UserThreads};
 
 const HANG: Duration = Duration::from_secs(60);
@@ -110,7 +111,7 @@ async fn an_edge_sends_a_ticket_only_with_the_nodes_certificate() {
 fn an_rsa_key_is_reported_only_if_users_get_it() {
     let key = KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).expect("a key");
     let certificate = CertificateParams::default().self_signed(&key).expect("a certificate");
-    for (name, is_reported) in [("edge", true), ("office", false)] {
+    for (name, is_reported) in [("edge", true), ("site", true), ("office", false)] {
         let site = Site::with_files(|_, dir| {
             write(dir, &format!("{name}.crt"), &certificate.pem());
             write(dir, &format!("{name}.key"), &key.serialize_pem());
