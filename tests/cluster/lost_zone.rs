@@ -67,14 +67,14 @@ fn a_lost_zone_is_failed_over_and_restored_while_nodes_are_down_and_every_winner
     for node in ZONE_B {
         winners.add(&cluster, node, || cluster.kill(node));
     }
-    await_advice(&cluster, "run `hongbao zone failover b");
+    await_advice(&cluster, "Zone b is lost. Its users move to the other two zones");
     check_everybody_calls_b_lost(&cluster);
     cluster.run("zone failover a --yes").says(7, &["--force"]);
     cluster.run("zone failover b --yes").says(0, &["zone b is failed over"]);
     winners.add(&cluster, "a3", || {});
 
     let _returned = ["b1", "b2"].map(|node| Background::start(&mut cluster.serve(node)));
-    await_advice(&cluster, "without b3. It gives no packets until `hongbao zone restore b");
+    await_advice(&cluster, "restore it: `hongbao zone restore b");
     cluster.run("zone restore b --yes").says(0, &["zone b is active", "still down: b3"]);
     winners.add(&cluster, "b2", || {});
 

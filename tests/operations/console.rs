@@ -109,14 +109,14 @@ fn a_viewer_follows_an_event_in_the_browser_while_a_zone_hangs() {
     });
 
     cluster.signal("b1", "STOP");
-    wait_for_text(&mut browser, "[data-kind=zone_lost]", "needs the role operator");
+    wait_for_text(&mut browser, "[data-kind=zone_lost]", "no command is needed");
     wait_for_text(&mut browser, "#shakes", "2 of 3 nodes");
     cluster.win_and_open("a1", "a1", &cluster.user(2));
     wait_for_text(&mut browser, ".slot.running", "2 / 1,000");
     wait_for_text(&mut browser, "#money tfoot", "4,000.004.00");
     check_one_screen(&mut browser);
     browser.tap("language");
-    wait_for_text(&mut browser, "#problems", "可用区 b 已宕机");
+    wait_for_text(&mut browser, "#problems", "可用区 b 已失效");
     wait_for_text(&mut browser, "#commands", "修改规则");
     cluster.kill("b1");
 
@@ -150,10 +150,12 @@ fn the_terminal_shows_a_lost_zone_and_marks_what_it_cannot_read() {
     operator.picture("money is read", |picture| picture["money"]["value"]["total"]["funded_fen"] == 600_000);
     cluster.kill("b1");
     operator.picture("b is lost", |picture| picture["problems"][0]["kind"] == "zone_lost");
-    let status = eventually("status advises a failover", || {
-        Some(cluster.run("status").expect(10).out)
-            .filter(|out| out.contains("hongbao zone failover b --reason"))
+    let status = eventually("status says that b is lost", || {
+        Some(cluster.run("status").expect(10).out).filter(|out| out.contains("problem: Zone b is lost."))
     });
+    assert!(!status.contains("failover"), "{status}");
+    let chinese = cluster.run("status --lang zh").expect(10).out;
+    assert!(chinese.contains("问题：可用区 b 已失效。") && chinese.contains("可用区 a 正常。"), "{chinese}");
     assert!(status.starts_with("2 of 3 nodes serve."), "{status}");
 
     cluster.kill("c1");
@@ -202,8 +204,9 @@ fn given_by_b(zones: &Zones) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: network namespaces, a crowd and a browser"]
-async fn a_zone_that_is_cut_off_is_seen_failed_over_and_restored_by_the_commands_shown() {
-    if !zones::inside("a_zone_that_is_cut_off_is_seen_failed_over_and_restored_by_the_commands_shown") {
+async fn a_zone_that_is_cut_off_is_seen_and_a_failed_over_one_is_restored_by_the_command_shown() {
+    if !zones::inside("a_zone_that_is_cut_off_is_seen_and_a_failed_over_one_is_restored_by_the_command_shown")
+    {
         return;
     }
     // The crowd has threads of its own: this one may wait for commands.
@@ -221,11 +224,12 @@ async fn a_zone_that_is_cut_off_is_seen_failed_over_and_restored_by_the_commands
     zones.cut_off(1);
     wait_for_text(&mut browser, "#zone-b", "cut off");
     browser.until("!!(document.querySelector('#link-ab.down ~ #link-ac.up ~ #link-bc.down'))");
-    browser.until(&format!("{}.includes('zone failover b')", text_of("[data-kind=zone_cut_off] code")));
-    type_shown_command(&mut browser, "zone_cut_off", "b");
+    wait_for_text(&mut browser, "[data-kind=zone_cut_off]", "no command is needed");
+    assert_eq!(browser.run("document.querySelectorAll('[data-kind=zone_cut_off] code').length"), 0);
+    operate(zones.dir(), "zone failover b --yes --reason unsteady").expect(0);
     wait_for_text(&mut browser, "#zone-b", "failed over");
     wait_for_text(&mut browser, "#commands", "fail over zone b");
-    wait_for_text(&mut browser, "#commands", "zone b is cut off");
+    wait_for_text(&mut browser, "#commands", "unsteady");
     let given = text_of(".slot.running b");
     let before = browser.run(&given);
     browser.until(&format!("{given} !== {before}"));

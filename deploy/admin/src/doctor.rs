@@ -13,12 +13,13 @@ mod notices;
 pub mod omissions;
 mod people;
 mod placement;
+pub mod site;
 pub mod warnings;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use http::Method;
 use queue::api::Queue;
 use ticket::control::{EventRecord, EventState};
@@ -34,6 +35,7 @@ use self::nodes::{check_programs, check_reports, check_zones, idle};
 use self::notices::{check_notices, token_warnings};
 use self::omissions::{Omission, Provided};
 use self::people::{treasurers, valid_treasurers};
+use self::site::{Unfound, check_site};
 use self::warnings::{Answer, majority_warning, payout_warnings};
 use crate::api::program::Program;
 use crate::api::{Duty, KeysReport, NodeReport, ResourcesReport, SessionsReport, ZoneHealth, ZonesReport};
@@ -49,6 +51,7 @@ use crate::event::{copies, resource_copies};
 use crate::money::payout;
 use crate::money::release::coverage;
 use crate::security::{journal, keys};
+use crate::site::Survey;
 use crate::text::{event_title, local_time, shell_word, title_of};
 use crate::watch;
 
@@ -75,7 +78,8 @@ pub fn examine<'a>(
     roster: Option<Roster>,
 ) -> LocalBoxFuture<'a, Checks> {
     Box::pin(async move {
-        let (mut checks, zones) = Box::pin(run_checks(connected, caller, roster)).await;
+        let survey = crate::site::search(&connected.cluster);
+        let (mut checks, zones) = Box::pin(run_checks(connected, caller, roster, survey)).await;
         let is_real = connected.cluster.tls_dir.is_some() && !caller.file.is_dev();
         if is_real && zones.values().any(|zone| zone.can(Duty::Vote)) {
             let found = Box::pin(omissions(connected, caller.now)).await;
@@ -93,24 +97,43 @@ pub fn examine_for_launch<'a>(
 ) -> LocalBoxFuture<'a, Checks> {
     Box::pin(async move {
         let is_built = roster.is_some();
-        let (mut checks, zones) = Box::pin(run_checks(connected, caller, roster)).await;
+        // Finance's machine need not reach the public addresses.
+        let survey = Box::pin(async { Survey::default() });
+        let (mut checks, zones) = Box::pin(run_checks(connected, caller, roster, survey)).await;
         checks.tolerate_outage(&zones);
         checks.keep_complaints(is_built);
         checks
     })
 }
 
-async fn run_checks(connected: &Connected, caller: &Caller, roster: Option<Roster>) -> (Checks, Judgements) {
+/// Returns the access nodes to which no address is known to lead phones. It needs no running node.
+pub async fn unfound_nodes(cluster: &Cluster) -> Vec<Unfound> {
+    let survey = if cluster.site.is_some() { crate::site::search(cluster).await } else { Survey::default() };
+    site::unfound(cluster, &survey)
+}
+
+async fn run_checks(
+    connected: &Connected,
+    caller: &Caller,
+    roster: Option<Roster>,
+    survey: BoxFuture<'_, Survey>,
+) -> (Checks, Judgements) {
     let mut checks = Checks::default();
     let cluster = &connected.cluster;
     let Caller { file, program, certificate_expires, now } = caller;
-    let answers = connected.reports(&cluster.nodes).await;
+    let (answers, survey) = tokio::join!(connected.reports(&cluster.nodes), survey);
     checks.add("nodes", "all nodes are serving", of_nodes(&answers, idle));
     let zones = judge_zones(connected, &answers).await;
     let majority = majority_warning(cluster, &answers, &zones);
     let reports = answered(answers);
     check_zones(&mut checks, &zones, majority, &reports);
     if !reports.is_empty() {
+        check_site(
+            &mut checks,
+            cluster,
+            &survey,
+            &reports.iter().map(|(_, report)| report).collect::<Vec<_>>(),
+        );
         check_reports(&mut checks, cluster, &reports, *certificate_expires, *now);
         let program_of = |report: &NodeReport| report.program.as_ref().map(Program::corrected);
         let programs: Vec<_> = reports.iter().map(|(node, report)| (*node, program_of(report))).collect();
@@ -299,7 +322,12 @@ pub async fn judge_zones(connected: &Connected, answers: &[(NodeId, Answer)]) ->
     let is_down = |node: NodeId| own.values().any(|zone| zone.nodes_down.contains(&node));
     let asked = connected.call_any::<ZonesReport>(is_down, Method::GET, "/v1/zones", Bytes::new());
     let report = tokio::time::timeout(ZONES_WITHIN, asked).await.ok().and_then(Result::ok);
-    report.and_then(|report| report.judgements()).unwrap_or(own)
+    let Some(mut zones) = report.and_then(|report| report.judgements()) else { return own };
+    // A control node in a slow zone gets too few reports in time to see that.
+    for (zone, judgement) in &mut zones {
+        judgement.symptom = judgement.symptom.or(own.get(zone).and_then(|own| own.symptom));
+    }
+    zones
 }
 
 /// Describes the events that have not caught up after a restore.

@@ -20,6 +20,7 @@ pub mod lifecycle;
 pub mod money;
 pub mod older;
 pub mod security;
+pub mod site;
 pub mod text;
 pub mod watch;
 

@@ -7,7 +7,7 @@ use admin::text::local_time;
 use shell::output::table;
 use ticket::money::yuan;
 use world::UnixMs;
-use world::text::{grouped, printable};
+use world::text::{Language, grouped, printable};
 
 use crate::live::model::{
     Amended, Figure, Freshness, Lead, LinkState, LinkView, Money, NodeState, Picture, Problem, Rates,
@@ -17,7 +17,8 @@ use crate::live::model::{
 const SLOTS_MAX: usize = 3;
 const COMMANDS_MAX: usize = 3;
 
-pub fn show(picture: &Picture) -> String {
+/// Shows the picture. Only the problems come in Chinese, too.
+pub fn show(picture: &Picture, language: Language) -> String {
     let timezone = picture.event.value.as_ref().map_or("", |event| &event.timezone);
     let time = |at: UnixMs| local_time(at, timezone);
     let event = figure(&picture.event, |event| {
@@ -48,8 +49,11 @@ pub fn show(picture: &Picture) -> String {
             .unwrap_or_else(|| "none".to_owned())
     });
     let links: Vec<String> = picture.links.iter().map(link).collect();
-    let problems =
-        if picture.problems.is_empty() { "No problems.".to_owned() } else { advice(&picture.problems) };
+    let problems = if picture.problems.is_empty() {
+        "No problems.".to_owned()
+    } else {
+        advice(&picture.problems, language)
+    };
     let lines = [
         format!("cluster   {} at {}", picture.cluster, time(picture.now_ms)),
         format!("event     {event}"),
@@ -99,7 +103,9 @@ fn zones(picture: &Picture) -> String {
 }
 
 fn zone_state(zone: &ZoneView) -> String {
+    let is_half_alive = zone.judgement.as_ref().is_some_and(|judgement| judgement.symptom.is_some());
     let state = match (zone.health(), zone.state) {
+        _ if is_half_alive => "HALF ALIVE",
         (Some(ZoneHealth::Serving), _) => "serving",
         (Some(ZoneHealth::Degraded), _) => "DEGRADED",
         (Some(ZoneHealth::Lost), ZoneState::CutOff) => "LOST, CUT OFF",
@@ -143,14 +149,30 @@ fn money(Money { total, .. }: &Money) -> String {
 }
 
 /// Lists problems, each with its command below it.
-pub fn advice(problems: &[Problem]) -> String {
+pub fn advice(problems: &[Problem], language: Language) -> String {
     let lines = problems.iter().map(|problem| {
-        let label = if problem.severity == Severity::Critical { "problem" } else { "warning" };
+        let label = label(problem.severity, language);
+        let text = language.pick(&problem.en, &problem.zh);
         let detail = problem.detail.as_ref().map(|detail| format!(" ({detail})")).unwrap_or_default();
-        let place = problem.machine.map(|node| format!("    # on the machine of {node}")).unwrap_or_default();
-        format!("{label}: {}{detail}\n    {}{place}", problem.en, problem.command)
+        let place =
+            |node| language.pick(format!("on the machine of {node}"), format!("在 {node} 所在机器上执行"));
+        let place = problem.machine.map(|node| format!("    # {}", place(node))).unwrap_or_default();
+        let command = if problem.command.is_empty() {
+            String::new()
+        } else {
+            format!("\n    {}{place}", problem.command)
+        };
+        format!("{label}{text}{detail}{command}")
     });
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the beginning of a line about a problem.
+pub fn label(severity: Severity, language: Language) -> &'static str {
+    match severity {
+        Severity::Critical => language.pick("problem: ", "问题："),
+        Severity::Warning => language.pick("warning: ", "警告："),
+    }
 }
 
 /// Names the stores that a node leads: `event, books (1 of 2)`.
@@ -171,9 +193,9 @@ mod tests {
         let mut scene = Scene::running();
         scene.queue = None;
         scene.pass(10, &["a1", "c1"]);
-        let screen = show(&scene.picture());
+        let screen = show(&scene.picture(), Language::English);
         for expected in
-            ["LOST", "a-b DOWN", "\n    hongbao zone failover b", "queue     [STALE, 10 s old] 7 opens"]
+            ["LOST", "a-b DOWN", "\n    systemctl status hongbao@b1", "queue     [STALE, 10 s old] 7 opens"]
         {
             assert!(screen.contains(expected), "{expected:?} is not in\n{screen}");
         }
@@ -183,6 +205,6 @@ mod tests {
     fn text_from_the_cluster_does_not_steer_the_terminal() {
         let mut picture = Scene::running().picture();
         picture.event.value.as_mut().expect("an event").name = "\x1b[2J".to_owned();
-        assert!(!show(&picture).contains('\x1b'));
+        assert!(!show(&picture, Language::English).contains('\x1b'));
     }
 }

@@ -142,7 +142,7 @@ impl Authorities {
         Ok(Authorities::Given(Arc::new(roots)))
     }
 
-    fn roots(&self) -> Result<Arc<RootCertStore>, FetchError> {
+    pub(super) fn roots(&self) -> Result<Arc<RootCertStore>, FetchError> {
         if let Authorities::Given(roots) = self {
             return Ok(Arc::clone(roots));
         }
@@ -194,13 +194,25 @@ impl Dialler {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the server's certificate is from a CA that is not trusted: name the file of its CA with ca_file in [payout] or \
+     with --ca-file; for a login service, with --ca"
+)]
+pub(super) struct UnknownIssuer;
+
 /// Wraps the error of a handshake. For a certificate from an unknown CA, it adds where to name that CA.
 fn failed_handshake(error: std::io::Error) -> FetchError {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-    if !matches!(cause, Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))) {
-        return FetchError::Tls(error.into());
+    match certificate_error(&error) {
+        Some(CertificateError::UnknownIssuer) => FetchError::Tls(UnknownIssuer.into()),
+        _ => FetchError::Tls(error.into()),
     }
-    let fix =
-        "name the file of its CA with ca_file in [payout] or with --ca-file; for a login service, with --ca";
-    FetchError::Tls(format!("the server's certificate is from a CA that is not trusted: {fix}").into())
+}
+
+/// Returns what is wrong with the server's certificate, if that has ended the handshake.
+pub(super) fn certificate_error(error: &std::io::Error) -> Option<&CertificateError> {
+    match error.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(error) => Some(error),
+        _ => None,
+    }
 }

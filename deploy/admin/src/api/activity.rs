@@ -18,7 +18,7 @@ pub struct Activity {
     pub build: Option<BuildId>,
     #[serde(flatten)]
     pub counts: Counts,
-    /// The last timely answer from the voter of each other zone. A zone that has given none is absent.
+    /// The last answer from the voter of each other zone. A zone that has given none is absent.
     pub links: BTreeMap<ZoneId, LinkReport>,
 }
 
@@ -35,11 +35,46 @@ pub struct Counts {
     pub shed: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Silence after which a link counts as down.
+const LINK_SILENT_MS_MAX: u64 = 4_000;
+
+/// The last three figures are 0 from nodes of release 0.4.0 and earlier.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkReport {
     /// Time since the answer. Nodes ask once a second.
     pub silent_ms: u64,
     pub round_trip_ms: u64,
+    /// The shortest of the last five round trips; 0 until there are five.
+    #[serde(default)]
+    pub least_round_trip_ms: u64,
+    /// Number of times that the answers have stopped in the last two minutes.
+    #[serde(default)]
+    pub breaks: usize,
+    /// Time for which that zone has been asking this node without a pause.
+    #[serde(default)]
+    pub calling_ms: u64,
+}
+
+impl LinkReport {
+    pub fn is_up(&self) -> bool {
+        self.silent_ms <= LINK_SILENT_MS_MAX
+    }
+}
+
+/// The way in which a zone is half alive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Symptom {
+    /// It reaches other zones, so its ports stay open, but they do not reach it.
+    OneWay,
+    Flapping,
+    Slow,
+    /// The store of one of its nodes takes no writes.
+    Stalled,
+}
+
+impl Symptom {
+    pub const ALL: [Symptom; 4] = [Symptom::OneWay, Symptom::Flapping, Symptom::Slow, Symptom::Stalled];
 }
 
 /// The balances of a build's accounts.

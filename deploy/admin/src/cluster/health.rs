@@ -4,13 +4,19 @@
 //!
 //! Invariant: every guard, report and alert about a zone uses [`judge`].
 
+mod link_log;
+mod symptom;
+mod words;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use world::mutant::{Mutant, armed};
 use world::subject::NodeRole;
 use world::{GroupId, NodeId, ZoneId};
 
-use crate::api::{Duty, GroupReport, Judgement, NodeReport, ZoneHealth, ZonesReport};
+pub use self::link_log::LinkLog;
+pub use self::words::{Concern, Guidance, guide};
+use crate::api::{Duty, GroupReport, Judgement, NodeReport, ZoneHealth, ZoneReport, ZonesReport};
 use crate::config::{Cluster, SYSTEM_GROUP};
 use crate::connection::votes;
 use crate::error::Result;
@@ -58,7 +64,12 @@ fn judge_zone(layout: &Layout, reports: &[&NodeReport], zone: ZoneId) -> Judgeme
         }
     }
     if armed(Mutant::ZoneNeedsEveryNode) && !nodes_down.is_empty() {
-        return Judgement { health: ZoneHealth::Lost, cannot: Duty::ALL.into(), nodes_down };
+        return Judgement {
+            health: ZoneHealth::Lost,
+            cannot: Duty::ALL.into(),
+            nodes_down,
+            ..Judgement::default()
+        };
     }
     let can = |duty: Duty| match duty {
         Duty::Vote => stored.contains(&SYSTEM_GROUP),
@@ -72,7 +83,12 @@ fn judge_zone(layout: &Layout, reports: &[&NodeReport], zone: ZoneId) -> Judgeme
         count if count == Duty::ALL.len() => ZoneHealth::Lost,
         _ => ZoneHealth::Degraded,
     };
-    Judgement { health, cannot, nodes_down }
+    let others: BTreeSet<ZoneId> =
+        layout.roles.keys().map(|node| node.zone()).filter(|other| *other != zone).collect();
+    let others = <[ZoneId; 2]>::try_from(Vec::from_iter(others)).ok();
+    let symptom = others.and_then(|others| symptom::find(reports, zone, others));
+    let steps_in = reports.iter().any(|report| report.node.zone() == zone && report.steps_in);
+    Judgement { health, cannot, nodes_down, symptom, steps_in }
 }
 
 /// Returns the groups in which the node is in touch with a leader that counts its disk's vote.
@@ -98,31 +114,44 @@ pub fn majority_warning(zones: &Judgements, silent: &[NodeId]) -> Option<String>
 /// The command that an operator should give for a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
+    /// With `--force`, because the zone may still serve.
     Failover,
     Restore,
 }
 
-/// Suggests a command for `zone` that the guards accept without force. While another zone is failed over, it
-/// suggests no failover: restoring that zone helps users more.
+/// Suggests a command for `zone` that the guards accept, and that changes something for users.
+///
+/// A zone that is dead or wholly cut off gets none: its users have left by themselves. While another zone is failed
+/// over, it suggests no failover, which would leave one zone alone.
 pub fn advise(zones: &Judgements, failed_over: &BTreeSet<ZoneId>, zone: ZoneId) -> Option<Advice> {
     let own = zones.get(&zone)?;
     if failed_over.contains(&zone) {
-        return own.serves_users().then_some(Advice::Restore);
+        return (own.serves_users() && own.symptom.is_none()).then_some(Advice::Restore);
     }
-    let others_vote = zones.iter().all(|(other, judgement)| *other == zone || judgement.can(Duty::Vote));
-    (own.health == ZoneHealth::Lost && others_vote && failed_over.is_empty()).then_some(Advice::Failover)
+    let others_serve = zones.iter().all(|(other, it)| *other == zone || it.health == ZoneHealth::Serving);
+    (own.symptom.is_some() && others_serve && failed_over.is_empty()).then_some(Advice::Failover)
 }
 
 impl ZonesReport {
     /// Returns the answering node's judgements; `None` if it is too old to judge.
     pub fn judgements(&self) -> Option<Judgements> {
-        self.zones.iter().map(|line| Some((line.zone, line.judgement.clone()?))).collect()
+        let judgement =
+            |line: &ZoneReport| Some(Judgement { steps_in: line.steps_in, ..line.judgement.clone()? });
+        self.zones.iter().map(|line| Some((line.zone, judgement(line)?))).collect()
+    }
+
+    fn failed_over(&self) -> BTreeSet<ZoneId> {
+        self.zones.iter().filter(|line| line.is_failed_over()).map(|line| line.zone).collect()
     }
 
     /// Returns the command that `zone list` suggests for a zone.
     pub fn advice(&self, zone: ZoneId) -> Option<Advice> {
-        let failed_over = self.zones.iter().filter(|line| line.is_failed_over()).map(|line| line.zone);
-        advise(&self.judgements()?, &failed_over.collect(), zone)
+        advise(&self.judgements()?, &self.failed_over(), zone)
+    }
+
+    /// Returns what `zone list` says about a zone that needs attention.
+    pub fn guidance(&self, zone: ZoneId) -> Option<Guidance> {
+        guide(&self.judgements()?, &self.failed_over(), zone)
     }
 }
 

@@ -4,16 +4,17 @@
 
 use std::time::Duration;
 
+use world::text::Language;
 use world::{NodeId, UnixMs};
 
 use super::checks::{Checks, Finding, Verdict, of_nodes, warning};
 use super::warnings::{
-    FIRST_RELEASE, WARN_DAYS, certificate_warning, clock_warning, payer_warning, problem_sentence,
-    stall_warning, zone_warning,
+    FIRST_RELEASE, WARN_DAYS, certificate_warning, clock_warning, drain_warning, payer_warning,
+    problem_sentence, stall_warning,
 };
 use crate::api::program::Program;
 use crate::api::{NodeReport, ZoneHealth};
-use crate::cluster::health::Judgements;
+use crate::cluster::health::{Concern, Judgements, guide};
 use crate::config::{Cluster, Node};
 use crate::error::Result;
 
@@ -32,8 +33,15 @@ pub(super) fn check_zones(
     let unwell = zones.iter().filter(|(_, judgement)| judgement.health != ZoneHealth::Serving);
     let unwell = unwell.map(|(zone, judgement)| (Verdict::Fail, format!("zone {zone} is {judgement}")));
     let unwell = unwell.chain(majority.map(|what| (Verdict::Fail, what)));
-    let orders = of_nodes(reports, |it| zone_warning(it).map(warning));
-    checks.add("zones", "all zones are serving, and none is failed over or drained", unwell.chain(orders));
+    // A node that is cut off knows only what was true before.
+    let told = reports.iter().filter(|(_, report)| report.failed_over && report.serving);
+    let failed_over = told.map(|(node, _)| node.zone()).collect();
+    let guidance = zones.keys().filter_map(|zone| guide(zones, &failed_over, *zone));
+    let guidance = guidance.filter(|guidance| !matches!(guidance.concern, Concern::Lost | Concern::Degraded));
+    let guidance = guidance.map(|guidance| warning(guidance.line(Language::English)));
+    let drained = of_nodes(reports, |it| drain_warning(it).map(warning));
+    let sound = "all zones are serving, and none is failed over or drained";
+    checks.add("zones", sound, unwell.chain(guidance).chain(drained));
 }
 
 /// Checks the nodes' own reports, and the expiry of the caller's `own` certificate.
@@ -67,7 +75,7 @@ pub(super) fn check_reports(
 fn slow_handshakes(cluster: &Cluster, report: &NodeReport) -> Option<Finding> {
     let has_users = cluster.node(report.node).is_ok_and(Node::has_users);
     let what = "its certificate for users has an RSA key, which makes handshakes several times slower: \
-                give it an edge.crt and edge.key with ECDSA P-256";
+                replace its site.crt or edge.crt with one for an ECDSA P-256 key";
     (has_users && report.tls?.edge_is_rsa).then(|| warning(what.to_owned()))
 }
 

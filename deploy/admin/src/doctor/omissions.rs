@@ -38,7 +38,7 @@ impl Omission {
     pub fn all(cluster: &Cluster, provided: Provided) -> Vec<Omission> {
         let listeners = &cluster.listeners;
         let has_proxies = !listeners.proxies.is_empty();
-        let has_balancers = cluster.balancers().next().is_some();
+        let has_site = cluster.serves_site() || cluster.site.is_some();
         // Without a treasury, or without any office, that is the omission to name.
         let could_serve = provided.has_treasury && cluster.office.is_some();
         let pays_through_wechat =
@@ -47,7 +47,7 @@ impl Omission {
             (Omission::BackEnd, cluster.payout.is_some()),
             (Omission::Login, provided.has_login),
             (Omission::WxConfig, !(pays_through_wechat && provided.has_unsigned_page)),
-            (Omission::PhonesCertificate, has_balancers || has_proxies || provided.has_edge_certificate),
+            (Omission::PhonesCertificate, has_site || has_proxies || provided.has_edge_certificate),
             (Omission::Office, cluster.office.is_some()),
             (Omission::BackupStore, cluster.backup.is_some()),
             (Omission::Treasury, provided.has_treasury),
@@ -71,7 +71,8 @@ impl Omission {
                  --wx-config-url (docs/apps/wechat.md)"
             }
             Omission::PhonesCertificate => {
-                "no certificate that phones trust: put a balancer in front (docs/operating/balancers.md)"
+                "no certificate that phones trust: add tls/site.crt, tls/site.key and [site] \
+                 (docs/operating/certificates.md)"
             }
             Omission::Office => "no office, so finance needs a shell: add [office] (docs/event/office.md)",
             Omission::BackupStore => {

@@ -48,13 +48,10 @@ pub fn majority_warning(
     health::majority_warning(zones, &voters.filter(is_silent).collect::<Vec<_>>())
 }
 
-/// Describes a failover or drain of the node's zone that is still in force.
-pub fn zone_warning(report: &NodeReport) -> Option<String> {
+/// Describes a drain of the node that is still in force.
+pub fn drain_warning(report: &NodeReport) -> Option<String> {
     let zone = report.node.zone();
-    let failed = || format!("it claims no packets until `hongbao zone restore {zone}`");
-    let drained = || format!("it settles nothing until `hongbao zone undrain {zone}`");
-    let both = [report.failed_over.then(failed), report.drained.then(drained)];
-    both.into_iter().flatten().reduce(|failed, drained| format!("{failed}, and {drained}"))
+    report.drained.then(|| format!("it settles nothing until `hongbao zone undrain {zone}`"))
 }
 
 /// Describes a store whose disk lags behind its writes, with the fix.
@@ -139,6 +136,7 @@ mod tests {
     fn a_node_without_tls_or_soon_without_a_certificate_makes_a_warning() {
         let check = |tls: Option<(u64, bool)>, expected: Option<&str>| {
             let tls = tls.map(|(days, takes_plain)| TlsReport {
+                site_expires_ms: None,
                 certificate: Digest([1; 32]),
                 expires_ms: UnixMs(days * 86_400_000),
                 expires_first: None,

@@ -40,7 +40,7 @@ pub struct Facts {
     /// The expiry of each treasurer's token, also if it has passed.
     pub treasurer_tokens: Vec<UnixMs>,
     pub certificates: Vec<NodeCertificate>,
-    /// The expiry of the certificate that the balancers show to phones.
+    /// The earliest expiry among the certificates that nodes show to phones.
     pub site_certificate: Option<UnixMs>,
 }
 

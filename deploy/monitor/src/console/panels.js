@@ -169,7 +169,7 @@ function zoneCard(zone) {
     return element('span.lead', { title: node.node }, say(store) + share);
   }));
   const isSilent = zone.nodes.every((node) => node.state === 'silent' || node.state === 'unknown');
-  const health = zone.health ?? (zone.state === 'unseen' ? 'unseen' : 'unknown');
+  const health = zone.symptom ? 'half_alive' : zone.health ?? (zone.state === 'unseen' ? 'unseen' : 'unknown');
   return element(`article.zone.${health}`, { id: `zone-${zone.zone}` },
     element('div.head', {},
       element('h3', {}, say('zone', zone.zone)),
@@ -242,7 +242,7 @@ function problemPanel(problems, copied) {
     return element(`article.problem.${severity}`, { 'data-kind': kind },
       element('p', {}, isChinese() ? problem.zh : problem.en, ' ', condition && element('small', {}, condition)),
       detail && element('small.detail', { title: detail }, detail),
-      element('div.command', {},
+      command !== '' && element('div.command', {},
         element('code', {}, command),
         element('button', { 'data-copy': command }, say(command === copied ? 'copied' : 'copy'))));
   });

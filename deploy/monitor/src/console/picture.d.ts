@@ -40,6 +40,7 @@ export interface Zone {
   zone: string;
   state: string;
   health?: string;
+  symptom?: string;
   is_failed_over: boolean;
   is_drained: boolean;
   rates: Rates | null;

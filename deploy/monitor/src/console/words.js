@@ -44,6 +44,7 @@ const WORDS = {
   unknown: ['unknown', '未知'],
   serving: ['serving', '正常'],
   degraded: ['degraded', '部分正常'],
+  half_alive: ['half alive', '时好时坏'],
   waiting: ['not serving', '未服务'],
   cut_off: ['cut off', '已断开'],
   unseen: ['not reached', '本机不可达'],

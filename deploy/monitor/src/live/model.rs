@@ -24,6 +24,7 @@ use admin::error::Result;
 use admin::event::names::Names;
 use admin::money::payout::PayoutsReport;
 use admin::security::journal::{Act, Outcome};
+use admin::site::Summary;
 use admin::watch::WatchReport;
 use node::event::activate::first_rules;
 use queue::api::Stats;
@@ -102,6 +103,7 @@ pub struct Observed {
     pub journal: Reading<Vec<Act>>,
     pub payouts: Reading<PayoutsReport>,
     pub watch: Reading<WatchReport>,
+    pub site: Reading<Summary>,
     tally: Option<SlotCounts>,
     history: VecDeque<Sample>,
 }
@@ -190,6 +192,7 @@ impl Observed {
             journal: Reading::default(),
             payouts: Reading::default(),
             watch: Reading::default(),
+            site: Reading::default(),
             names: Names::default(),
             tally: None,
             history: VecDeque::new(),

@@ -9,6 +9,7 @@
 //!   journal              a control node  3 s
 //!   balances, payouts    a control node  5 s, 10 s
 //!   notices              a control node  5 s
+//!   public ports         each address    5 s for each 32 nodes
 //!   roster, names        a control node  build
 //!   claims               a control node  start, loss or return of a process, and end of a slot
 //! ```
@@ -53,6 +54,9 @@ const JOURNAL_EVERY: Duration = Duration::from_secs(3);
 const BALANCES_EVERY: Duration = Duration::from_secs(5);
 const PAYOUTS_EVERY: Duration = Duration::from_secs(10);
 const NOTICES_EVERY: Duration = Duration::from_secs(5);
+const SITE_EVERY: Duration = Duration::from_secs(5);
+/// Number of nodes whose public ports are called in each [`SITE_EVERY`]. Each call is a new TLS connection.
+const SITE_NODES_PER_PERIOD: u32 = 32;
 
 /// The pause after counting claims is this multiple of the time that it took, within these limits.
 const CLAIMS_PAUSE_FACTOR: u32 = 200;
@@ -92,6 +96,7 @@ fn start(shared: &Arc<Shared>) -> JoinSet<()> {
     tasks.spawn(poll_names(Arc::clone(shared)));
     tasks.spawn(poll_claims(Arc::clone(shared)));
     tasks.spawn(poll_notices(Arc::clone(shared)));
+    tasks.spawn(poll_site(Arc::clone(shared)));
     if shared.connected.cluster.payout.is_some() {
         tasks.spawn(poll_payouts(Arc::clone(shared)));
     }
@@ -185,6 +190,18 @@ async fn poll_notices(shared: Arc<Shared>) {
         ticks.tick().await;
         let answer = route.get(WATCH_PATH.to_owned()).await;
         shared.observed.lock().watch.record(answer, shared.now().uptime, NOTICES_EVERY);
+    }
+}
+
+async fn poll_site(shared: Arc<Shared>) {
+    let nodes = u32::try_from(shared.connected.cluster.nodes.len()).unwrap_or(u32::MAX);
+    let period = SITE_EVERY * nodes.div_ceil(SITE_NODES_PER_PERIOD);
+    let mut ticks = ticks(period);
+    loop {
+        ticks.tick().await;
+        let summary = admin::site::watch(&shared.connected).await;
+        // A round with a silent port takes seconds, and the last result must outlast it.
+        shared.observed.lock().site.record(Ok(summary), shared.now().uptime, period + SITE_EVERY);
     }
 }
 

@@ -3,12 +3,15 @@
 //!
 //! Invariants: a value is read from the state, or counted once where it happens. No label names a user, a
 //! packet or a key. A figure that all nodes know is reported by only one, so that sums are right.
-//! Payouts and notices are the exceptions (`payouts.rs`, `watch.rs`).
+//! Payouts, notices and public ports are the exceptions (`payouts.rs`, `watch.rs`, `metrics/site.rs`).
+
+mod site;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use access::status::NodeStatus;
+use admin::api::activity::Symptom;
 use admin::api::{NodeReport, ZoneHealth};
 use admin::cluster::health::Judgements;
 use admin::config::{DATA_GROUPS_MAX, QUEUE_GROUPS_FROM, SYSTEM_GROUP};
@@ -16,9 +19,10 @@ use admin::connection::votes;
 use futures_util::future::join_all;
 use queue::api::Stats;
 use tokio::time::timeout;
-use world::Clock;
 use world::metrics::{Page, label};
+use world::{Clock, UnixMs};
 
+use self::site::{call_site, write_site, write_user_ports};
 use crate::context::AdminContext;
 use crate::health::payouts::{read_builds, write_builds, write_payer};
 use crate::health::survey::{ask_nodes, judge_zones};
@@ -48,9 +52,16 @@ impl AdminContext {
         write_packets(&mut page, &access);
         self.write_logins(&mut page, &access);
         self.write_opens(&mut page, &access);
-        let (queue, builds, zones, watched) =
-            tokio::join!(self.led_partitions(), read_builds(self), self.judged_zones(&report), scrape(self));
+        let (queue, builds, zones, watched, site) = tokio::join!(
+            self.led_partitions(),
+            read_builds(self),
+            self.judged_zones(&report),
+            scrape(self),
+            Box::pin(call_site(self))
+        );
         write_zones(&mut page, &zones);
+        write_site(&mut page, &site);
+        write_user_ports(&mut page, &report);
         write_queue(&mut page, queue);
         self.write_batches(&mut page);
         write_builds(&mut page, &builds, self.clock.now());
@@ -143,6 +154,8 @@ impl AdminContext {
         let leases_refused: u64 =
             self.partitions.all().iter().map(|partition| partition.leases_refused()).sum();
         page.figure("hongbao_serving", "1 if this node serves in all its roles.", u8::from(report.serving));
+        let help = "1 while this node's zone is failed over, also while it steps in.";
+        page.figure("hongbao_failed_over", help, u8::from(report.failed_over));
         let help = "1 while this node's store takes no writes, because its flushes or compactions lag.";
         page.figure("hongbao_store_stalled", help, u8::from(report.store_stalled));
         let started = self.started_at.0 as f64 / 1_000.0;
@@ -159,7 +172,8 @@ impl AdminContext {
         page.figure("hongbao_groups_moving", "Raft groups that move to this node or away from it.", moving);
         page.figure("hongbao_wall_clock_ahead_seconds", "Offset from the nearest zone's clock.", ahead);
         let expires = self.tls.iter().map(|tls| {
-            let left_ms = tls.expires().0 as f64 - self.clock.now().0 as f64;
+            let first = tls.site_expires().into_iter().fold(tls.expires(), UnixMs::min);
+            let left_ms = first.0 as f64 - self.clock.now().0 as f64;
             (String::new(), left_ms / 1_000.0)
         });
         let help = "Time until this node's earliest certificate expiry.";
@@ -180,6 +194,14 @@ fn write_zones(page: &mut Page, zones: &Judgements) {
     page.by("of", "hongbao_zone_lost", help, are(ZoneHealth::Lost));
     let help = "1 if the zone can do only some of its duties.";
     page.by("of", "hongbao_zone_degraded", help, are(ZoneHealth::Degraded));
+    let symptoms = zones.iter().flat_map(|(zone, own)| {
+        Symptom::ALL.map(|symptom| {
+            let labels = format!("{},{}", label("of", &zone.to_string()), label("symptom", symptom.name()));
+            (labels, u8::from(own.symptom == Some(symptom)))
+        })
+    });
+    let help = "1 if the zone keeps taking users and serves them badly, so that a failover would help.";
+    page.labelled("hongbao_zone_half_alive", help, symptoms);
 }
 
 fn write_packets(page: &mut Page, access: &NodeStatus) {

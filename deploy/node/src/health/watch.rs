@@ -10,8 +10,8 @@ mod beats;
 use std::time::Duration;
 
 use access::records;
+use admin::api::TlsReport;
 use admin::cluster::nodes::settings;
-use admin::config::SITE;
 use admin::error::{Context, ErrorKind, Result};
 use admin::money::release::delay;
 use admin::security::people::{PEOPLE_PREFIX, Person};
@@ -29,9 +29,8 @@ use ticket::control::{ENDED_PREFIX, EventRecord};
 use ticket::id::BuildId;
 use ticket::money::{self, Fen};
 use world::metrics::Page;
-use world::net::Certificate;
 use world::subject::{NodeRole, PersonRole};
-use world::{Clock, UnixMs};
+use world::{Clock, NodeId, UnixMs};
 
 pub(crate) use self::beats::{beat, note_snapshot};
 use super::survey::ask_nodes;
@@ -43,18 +42,29 @@ const SCRAPED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Judges the cluster as it is now.
 pub(crate) async fn report(admin: &AdminContext) -> Result<WatchReport> {
-    let (facts, certificates) = tokio::join!(gather(admin), Box::pin(certificates(admin)));
-    Ok(judge(&Facts { certificates, ..facts? }))
+    let (facts, reports) = tokio::join!(gather(admin), Box::pin(ask_certificates(admin)));
+    let certificate = |(node, tls): &(NodeId, TlsReport)| NodeCertificate {
+        node: *node,
+        expires_ms: tls.expires_ms,
+        public: tls.expires_first,
+    };
+    let certificates = reports.iter().map(certificate).collect();
+    Ok(judge(&Facts { certificates, site_certificate: first_site_expiry(&reports), ..facts? }))
 }
 
-/// Judges the cluster for a scrape; `None` unless this is a control node that can read the facts. It asks no other
-/// node for its certificates, because each has a metric of its own for them.
+/// Judges the cluster for a scrape; `None` unless this is a control node that can read the facts. It leaves the
+/// nodes' own certificates out, because each node has a metric for them.
 pub(super) async fn scrape(admin: &AdminContext) -> Option<WatchReport> {
-    if !admin.cluster.node(admin.node).is_ok_and(|node| node.plays(NodeRole::Control)) {
+    if !is_control(admin) {
         return None;
     }
-    let facts = tokio::time::timeout(SCRAPED_WITHIN, gather(admin)).await.ok()?.ok()?;
-    Some(judge(&facts))
+    let facts = tokio::time::timeout(SCRAPED_WITHIN, gather(admin));
+    let (facts, site_certificate) = tokio::join!(facts, Box::pin(site_expiry(admin)));
+    Some(judge(&Facts { site_certificate, ..facts.ok()?.ok()? }))
+}
+
+pub(super) fn is_control(admin: &AdminContext) -> bool {
+    admin.cluster.node(admin.node).is_ok_and(|node| node.plays(NodeRole::Control))
 }
 
 pub(super) fn write_notices(page: &mut Page, report: Option<&WatchReport>) {
@@ -67,7 +77,7 @@ pub(super) fn write_notices(page: &mut Page, report: Option<&WatchReport>) {
     page.by("code", "hongbao_notices", help, counts);
 }
 
-/// Reads all facts but the nodes' certificates.
+/// Reads all facts but the certificates of nodes and site.
 fn gather(admin: &AdminContext) -> BoxFuture<'_, Result<Facts>> {
     Box::pin(async move {
         let kv = &*admin.kv;
@@ -90,16 +100,9 @@ fn gather(admin: &AdminContext) -> BoxFuture<'_, Result<Facts>> {
             treasury: treasury.map(|seen| seen.record),
             treasurer_tokens,
             certificates: Vec::new(),
-            site_certificate: site_certificate(admin),
+            site_certificate: None,
         })
     })
-}
-
-/// Reads the expiry of the balancers' certificate, of which control nodes have a copy.
-fn site_certificate(admin: &AdminContext) -> Option<UnixMs> {
-    let file = admin.cluster.tls_dir.as_ref()?.join(SITE).with_extension("crt");
-    let chain = Certificate::read_all(&admin.machine.disk.read(&file).ok()?).ok()?;
-    chain.first().map(|certificate| certificate.expires)
 }
 
 async fn treasurer_tokens(kv: &dyn Kv) -> Result<Vec<UnixMs>> {
@@ -157,11 +160,21 @@ async fn read_amounts(kv: &dyn Kv, build: BuildId) -> Result<Amounts> {
     Ok(Amounts { opened, released })
 }
 
-async fn certificates(admin: &AdminContext) -> Vec<NodeCertificate> {
+/// Asks every node about its certificates.
+async fn ask_certificates(admin: &AdminContext) -> Vec<(NodeId, TlsReport)> {
     let nodes = ask_nodes(admin).await;
-    let certificates = nodes.into_iter().filter_map(|(node, report)| {
-        let tls = report?.tls?;
-        Some(NodeCertificate { node, expires_ms: tls.expires_ms, public: tls.expires_first })
-    });
-    certificates.collect()
+    nodes.into_iter().filter_map(|(node, report)| Some((node, report?.tls?))).collect()
+}
+
+fn first_site_expiry(reports: &[(NodeId, TlsReport)]) -> Option<UnixMs> {
+    reports.iter().filter_map(|(_, tls)| tls.site_expires_ms).min()
+}
+
+/// Returns the expiry of this node's certificate for phones. A node that serves none asks the others.
+async fn site_expiry(admin: &AdminContext) -> Option<UnixMs> {
+    let own = admin.tls.as_ref()?.site_expires();
+    if own.is_some() || !admin.cluster.serves_site() {
+        return own;
+    }
+    first_site_expiry(&ask_certificates(admin).await)
 }

@@ -2,38 +2,42 @@
 //! also show which links between zones work.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::activity::LinkReport;
+use admin::cluster::health::LinkLog;
 use admin::config::{Cluster, Node};
 use admin::doctor::warnings::clock_warning;
 use admin::http::{HttpClient, admin_call, client_of};
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use http::Method;
 use parking_lot::Mutex;
 use world::event_time::{AGREE_WITHIN, EventClock};
 use world::net::Net;
+use world::subject::Subject;
 use world::{Clock, NodeId, UnixMs, ZoneId};
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Time for an answer. The clock ignores one that takes longer than [`AGREE_WITHIN`], but it shows a slow link.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Time after which the log repeats that the wall clock is wrong.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// The last exchange with each other zone, from the uptime of the request to that of the answer.
 #[derive(Default)]
-pub(crate) struct Links(Mutex<BTreeMap<ZoneId, Range<Duration>>>);
+pub(crate) struct Links(Mutex<BTreeMap<ZoneId, LinkLog>>);
 
 impl Links {
     pub fn report(&self, uptime: Duration) -> BTreeMap<ZoneId, LinkReport> {
-        let in_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let report = |exchange: &Range<Duration>| LinkReport {
-            silent_ms: in_ms(uptime.saturating_sub(exchange.end)),
-            round_trip_ms: in_ms(exchange.end.saturating_sub(exchange.start)),
-        };
-        self.0.lock().iter().map(|(zone, exchange)| (*zone, report(exchange))).collect()
+        self.0.lock().iter().filter_map(|(zone, log)| Some((*zone, log.report(uptime)?))).collect()
+    }
+
+    /// Notes who has asked for the time. A zone that asks and cannot be asked is cut off in one direction.
+    pub fn note_call(&self, caller: Option<&Subject>, uptime: Duration) {
+        if let Some(Subject::Node { zone, .. }) = caller {
+            self.0.lock().entry(*zone).or_default().note_call(uptime);
+        }
     }
 }
 
@@ -63,21 +67,26 @@ impl Timekeeper {
             others: cluster.nodes.iter().filter(is_asked).map(client).collect(),
             warned: None,
         };
-        keeper.ask().await;
+        keeper.ask(AGREE_WITHIN).await;
         keeper
     }
 
-    async fn ask(&mut self) {
+    async fn ask(&mut self, within: Duration) {
         let clock = &self.clock;
         let links = &self.links;
         let asks = self.others.iter_mut().map(|(zone, client)| async move {
             let asked = clock.uptime();
             let answer: Result<BTreeMap<ZoneId, UnixMs>, _> =
-                admin_call(client, Method::GET, "/v1/time", Bytes::new(), AGREE_WITHIN).await;
-            // A zone that does not answer keeps the vote of its last answer.
-            if let Ok(readings) = answer {
-                clock.hear(*zone, &readings, asked);
-                links.0.lock().insert(*zone, asked..clock.uptime());
+                admin_call(client, Method::GET, "/v1/time", Bytes::new(), within).await;
+            let mut logs = links.0.lock();
+            let log = logs.entry(*zone).or_default();
+            match answer {
+                Ok(readings) => {
+                    clock.hear(*zone, &readings, asked);
+                    log.note_answer(asked, clock.uptime());
+                }
+                // The zone keeps the vote of its last answer.
+                Err(_) => log.note_silence(clock.uptime()),
             }
         });
         join_all(asks).await;
@@ -87,9 +96,8 @@ impl Timekeeper {
     /// Asks once a second, and logs a wall clock that is wrong. Does not return.
     pub async fn run(mut self) {
         loop {
-            self.ask().await;
+            join(self.ask(ANSWER_WITHIN), tokio::time::sleep(ASK_EVERY)).await;
             self.report();
-            tokio::time::sleep(ASK_EVERY).await;
         }
     }
 

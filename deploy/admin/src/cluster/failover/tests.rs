@@ -6,6 +6,7 @@ use ticket::sign::SigningKey;
 use world::Epoch;
 
 use super::*;
+use crate::api::activity::Symptom;
 use crate::cluster::health::tests::without;
 use crate::cluster::health::{Advice, advise};
 
@@ -192,9 +193,13 @@ fn whichever_nodes_are_down_the_suggested_command_is_accepted() {
             let silent = (0..nodes.len()).filter(|at| bits & (1 << at) != 0).map(|at| nodes[at]);
             let silent = silent.collect::<Vec<_>>().join(" ");
             world.health = without(&silent);
+            let is_slow = failed_over.is_empty();
+            world.health.get_mut(&zone("b")).expect("zone b").symptom = is_slow.then_some(Symptom::Slow);
             let Some(advice) = advise(&world.health, &failed_over, zone("b")) else { continue };
-            let decided =
-                if advice == Advice::Failover { failover(&world, "b") } else { restore(&world, "b") };
+            let decided = match advice {
+                Advice::Failover => decide(&world, zone("b"), &asked("5e7", true), ZoneState::Failed),
+                Advice::Restore => restore(&world, "b"),
+            };
             assert!(decided.is_ok_and(|operation| !operation.is_done), "{advice:?} without {silent}");
             suggestions.push(advice);
         }

@@ -1,4 +1,4 @@
-//! Judges the expiry of treasurers' tokens, and of the certificates of the treasury, the balancers and the nodes. Pure.
+//! Judges the expiry of treasurers' tokens, and of the certificates of the treasury, the site and the nodes. Pure.
 
 use world::UnixMs;
 

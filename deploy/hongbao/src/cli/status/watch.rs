@@ -18,6 +18,7 @@ const ERASE_BELOW: &str = "\x1b[J";
 /// Draws until a signal ends the process, or nobody reads the output.
 pub(super) async fn run(target: &Target, format: Format) -> Result<()> {
     let live = Live::start(target.connect()?, target.options());
+    let language = shell::language::chosen();
     let is_terminal = io::stdout().is_terminal();
     while !pipes::is_output_closed() {
         tokio::time::sleep(DRAW_EVERY).await;
@@ -29,8 +30,8 @@ pub(super) async fn run(target: &Target, format: Format) -> Result<()> {
         picture.history.clear();
         picture.slots.value.iter_mut().flatten().for_each(|slot| slot.trace.clear());
         print_line(format, &picture, |picture| match is_terminal {
-            true => over_the_last(&show(picture)),
-            false => format!("\n{}", show(picture)),
+            true => over_the_last(&show(picture, language)),
+            false => format!("\n{}", show(picture, language)),
         })?;
     }
     Ok(())

@@ -2,25 +2,27 @@
 //! `docs/operating/on-call.md`.
 //!
 //! Invariants: a command holds no text that came from the cluster, other than the names of zones and nodes.
-//! A stale figure's value raises no problem. A failover is suggested only for a lost zone.
+//! A stale figure's value raises no problem. A failover is suggested only for a half-alive zone.
+
+mod zones;
 
 use std::time::Duration;
 
 use admin::api::{NodeReport, ZoneHealth};
-use admin::cluster::health::{self, Advice, Judgements};
 use admin::doctor::warnings::{WARN_DAYS, clock_warning};
 use admin::error::WaitReason;
 use admin::money::payout::unpaid;
+use admin::site::Finding;
 use admin::watch::Fix;
 use serde::Serialize;
 use ticket::control::EventState;
 use ticket::rules::Degrade;
+use world::NodeId;
 use world::subject::PersonRole::{self, Operator, Treasurer};
-use world::{NodeId, ZoneId};
 
 use self::Severity::{Critical, Warning};
 use super::rates::Rates;
-use super::zones::{LinkState, NodeState, NodeView, Reports, ZoneState, ZoneView};
+use super::zones::{NodeState, NodeView, Reports, ZoneState, ZoneView};
 use super::{Freshness, Observed, Picture, Setting};
 
 /// Number of days before a certificate's expiry at which warnings begin.
@@ -46,6 +48,7 @@ pub struct Problem {
     pub zh: String,
     /// A node's own words, in English.
     pub detail: Option<String>,
+    /// Empty if no command would change anything.
     pub command: String,
     /// The role that the command needs, unless a viewer may run it.
     pub role: Option<PersonRole>,
@@ -77,10 +80,11 @@ pub(super) fn find(observed: &Observed, reports: &Reports, picture: &Picture, at
     findings.check_quorum();
     for zone in &picture.zones {
         findings.check_zone(zone);
-        findings.check_orders(zone);
+        findings.check_drain(zone);
         findings.check_silent_nodes(zone);
         findings.check_waiting_nodes(zone);
     }
+    findings.check_site(observed, at);
     findings.check_links();
     findings.check_load(observed);
     findings.check_queue();
@@ -96,10 +100,6 @@ pub(super) fn find(observed: &Observed, reports: &Reports, picture: &Picture, at
     findings.problems
 }
 
-fn is_gone(zone: &ZoneView) -> bool {
-    zone.health() == Some(ZoneHealth::Lost)
-}
-
 fn names(nodes: impl IntoIterator<Item = NodeId>) -> String {
     nodes.into_iter().map(|node| node.to_string()).collect::<Vec<_>>().join(", ")
 }
@@ -112,83 +112,6 @@ impl Findings<'_> {
         let problem = Problem { kind, severity, en, zh, detail: None, command, role: None, machine: None };
         self.problems.push(problem);
         self.problems.last_mut().expect("it was just added")
-    }
-
-    /// Returns the command that `zone list` would suggest; none unless every zone can be judged from here.
-    fn advice(&self, zone: ZoneId) -> Option<Advice> {
-        let views = &self.picture.zones;
-        let zones: Option<Judgements> =
-            views.iter().map(|view| Some((view.zone, view.judgement.clone()?))).collect();
-        let failed_over = views.iter().filter(|view| view.is_failed_over).map(|view| view.zone);
-        health::advise(&zones?, &failed_over.collect(), zone)
-    }
-
-    fn check_quorum(&mut self) {
-        let zones = &self.picture.zones;
-        // A node that serves is in touch with a second zone, whatever the observer reaches.
-        let is_any_serving = self.reports.values().any(|report| report.serving);
-        if zones.iter().all(|zone| zone.state == ZoneState::Lost) {
-            let en = "No node answers. The cluster is down, or this machine cannot reach it.";
-            self.add(Critical, "no_answer", [en, "没有节点应答：集群已停止，或本机无法连接集群。"], "status");
-        } else if !is_any_serving && 1 < zones.iter().filter(|zone| is_gone(zone)).count() {
-            let en = "No two zones reach each other, so no packet can be opened. Bring one zone back.";
-            let zh = "没有两个可用区能够互通，红包无法拆开。请先恢复一个可用区。";
-            self.add(Critical, "no_quorum", [en, zh], "status");
-        }
-    }
-
-    fn check_zone(&mut self, view: &ZoneView) {
-        let zone = view.zone;
-        if view.state == ZoneState::Unseen {
-            let en = format!("This machine cannot reach zone {zone}, but the other zones can.");
-            let zh = format!("本机无法连接可用区 {zone}，但其他可用区可以。");
-            self.add(Warning, "zone_unseen", [&en, &zh], "zone list");
-        }
-        if view.health() == Some(ZoneHealth::Degraded) {
-            let en = format!("Zone {zone} can do only part of its work. Bring its nodes back.");
-            let zh = format!("可用区 {zone} 只能承担部分工作。请恢复其节点。");
-            let detail = view.judgement.as_ref().map(ToString::to_string);
-            self.add(Warning, "zone_degraded", [&en, &zh], "status").detail = detail;
-        }
-        let mut others = self.picture.zones.iter().filter(|other| other.zone != zone);
-        if !is_gone(view) || view.is_failed_over || others.any(is_gone) {
-            return;
-        }
-        let (kind, reason, zh) = match view.state {
-            ZoneState::CutOff => ("zone_cut_off", "is cut off", "与其他可用区断开"),
-            ZoneState::Lost => ("zone_lost", "is down", "已宕机"),
-            _ => ("zone_lost", "is lost", "已失效"),
-        };
-        if self.advice(zone) == Some(Advice::Failover) {
-            let en = format!("Zone {zone} {reason}. Send its users elsewhere, and fail it over.");
-            let zh = format!("可用区 {zone} {zh}。请将其用户引向其他可用区，并执行故障切换。");
-            let words = format!("zone failover {zone} --reason 'zone {zone} {reason}'");
-            self.add(Critical, kind, [&en, &zh], &words).needs(Operator);
-        } else {
-            let en = format!("Zone {zone} {reason}. Check that both other zones are in service.");
-            let zh = format!("可用区 {zone} {zh}。请先确认另外两个可用区都在服务。");
-            self.add(Critical, kind, [&en, &zh], "zone list");
-        }
-    }
-
-    /// Reminds of a failover or drain that is still in force.
-    fn check_orders(&mut self, view: &ZoneView) {
-        let zone = view.zone;
-        if self.advice(zone) == Some(Advice::Restore) {
-            let en = format!("Zone {zone} serves again, but gives no packets until it is restored.");
-            let zh = format!("可用区 {zone} 已恢复服务，但切回之前不会发放红包。");
-            let words = format!("zone restore {zone} --reason 'zone {zone} is back'");
-            self.add(Warning, "zone_to_restore", [&en, &zh], &words).needs(Operator);
-        } else if view.is_failed_over {
-            let en = format!("Zone {zone} is failed over. It can be restored once it serves users.");
-            let zh = format!("可用区 {zone} 已切出。恢复服务后即可切回。");
-            self.add(Warning, "zone_failed_over", [&en, &zh], "status");
-        }
-        if view.is_drained {
-            let en = format!("Zone {zone} is drained for maintenance, and settles nothing.");
-            let zh = format!("可用区 {zone} 因维护已排空，不参与结算。");
-            self.add(Warning, "zone_drained", [&en, &zh], &format!("zone undrain {zone}")).needs(Operator);
-        }
     }
 
     fn check_silent_nodes(&mut self, zone: &ZoneView) {
@@ -229,18 +152,14 @@ impl Findings<'_> {
         }
     }
 
-    fn check_links(&mut self) {
-        let picture = self.picture;
-        let serves = |id: &ZoneId| {
-            picture.zones.iter().any(|zone| zone.zone == *id && zone.health() == Some(ZoneHealth::Serving))
-        };
-        for link in &picture.links {
-            if link.state == LinkState::Down && link.zones.iter().all(serves) {
-                let [one, other] = link.zones;
-                let en = format!("The link between zones {one} and {other} is down or very slow.");
-                let zh = format!("可用区 {one} 与 {other} 之间的链路中断或严重延迟。");
-                self.add(Warning, "link_down", [&en, &zh], "doctor");
-            }
+    /// Adds what phones meet at the public ports. The nodes' own reports tell of a blocked one sooner.
+    fn check_site(&mut self, observed: &Observed, at: Duration) {
+        let blocked = self.reports.values().filter_map(Finding::blocked);
+        let called = observed.site.fresh(at).into_iter().flat_map(|summary| &summary.findings);
+        let called = called.filter(|finding| finding.kind != Finding::BLOCKED).cloned();
+        for finding in blocked.chain(called).collect::<Vec<_>>() {
+            let severity = if finding.is_fault { Critical } else { Warning };
+            self.add(severity, finding.kind, [&finding.en, &finding.zh], "doctor");
         }
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct Scene {
     cut_off: BTreeSet<&'static str>,
     /// Nodes that other zones reach, although the observer does not.
     hidden: BTreeSet<&'static str>,
+    /// The node whose links are slow, if any.
+    slow: &'static str,
     /// Boot epoch and second of each node's start.
     boots: BTreeMap<&'static str, (u32, u64)>,
     /// The last second in which the other zones reached each node.
@@ -80,6 +82,7 @@ impl Scene {
             second,
             cut_off: BTreeSet::new(),
             hidden: BTreeSet::new(),
+            slow: "",
             boots: ALL.map(|name| (name, (1, 0))).into(),
             reached: BTreeMap::new(),
             records: Records { event: Some(event()), zones: BTreeMap::new() },
@@ -103,7 +106,9 @@ impl Scene {
         let serving = !self.cut_off.contains(name);
         let link = |other: &&str| {
             let reached = self.reached.get(other)?.min(self.reached.get(name)?);
-            let link = json!({ "silent_ms": (self.second - reached) * 1_000, "round_trip_ms": 2 });
+            let ms = if [name, *other].contains(&self.slow) { 200 } else { 2 };
+            let silent_ms = (self.second - reached) * 1_000;
+            let link = json!({ "silent_ms": silent_ms, "round_trip_ms": ms, "least_round_trip_ms": ms });
             Some((other[..1].to_owned(), link))
         };
         let links: BTreeMap<String, Value> =
@@ -159,6 +164,7 @@ impl Scene {
 
     fn fail_over(&mut self, zone: &str) {
         let record = ZoneRecord {
+            steps_in: false,
             format: FORMAT,
             state: control::ZoneState::Failed,
             epoch: Epoch(2),
@@ -229,20 +235,31 @@ fn one_lost_call_raises_no_problem() {
 }
 
 #[test]
-fn a_lost_zone_leaves_the_rates_and_is_offered_for_failover() {
+fn a_lost_zone_leaves_the_rates_and_needs_no_failover() {
     let mut scene = Scene::running();
     scene.pass(5, &["a1", "c1"]);
-    let failover = "hongbao zone failover b --reason 'zone b is down' --dir gala";
-    assert_eq!(scene.commands(), [failover, "systemctl status hongbao@b1"]);
+    assert_eq!(scene.kinds(), ["zone_lost", "node_silent"]);
+    assert_eq!(scene.commands(), ["", "systemctl status hongbao@b1"]);
     assert_eq!(scene.picture().rates.map(|rates| (rates.shakes, rates.nodes)), Some((200.0, 2)));
 }
 
 #[test]
-fn a_zone_that_is_cut_off_is_offered_for_failover_and_for_restore_once_it_is_back() {
+fn a_slow_zone_is_offered_for_failover() {
+    let mut scene = Scene::running();
+    scene.slow = "b1";
+    scene.pass(1, &ALL);
+    assert_eq!(
+        scene.commands(),
+        ["hongbao zone failover b --force --reason 'zone b is half alive' --dir gala"]
+    );
+}
+
+#[test]
+fn a_zone_that_is_cut_off_needs_no_command_and_a_failed_over_one_is_offered_for_restore_once_it_is_back() {
     let mut scene = Scene::running();
     scene.cut_off.insert("b1");
     scene.pass(5, &ALL);
-    assert_eq!(scene.commands(), ["hongbao zone failover b --reason 'zone b is cut off' --dir gala"]);
+    assert_eq!((scene.kinds(), scene.commands()), (vec!["zone_cut_off"], vec![String::new()]));
     scene.fail_over("b");
     scene.pass(1, &ALL);
     assert_eq!(scene.kinds(), ["zone_failed_over"]);
@@ -252,7 +269,7 @@ fn a_zone_that_is_cut_off_is_offered_for_failover_and_for_restore_once_it_is_bac
 }
 
 #[test]
-fn dead_nodes_in_working_zones_hold_up_neither_the_failover_nor_the_restore() {
+fn dead_nodes_in_working_zones_do_not_hold_up_the_restore() {
     let mut scene = Scene::running();
     for dead in ["a2", "b2"].map(node) {
         scene.observed.setting.layout.roles.insert(dead, all_roles());
@@ -261,7 +278,6 @@ fn dead_nodes_in_working_zones_hold_up_neither_the_failover_nor_the_restore() {
         scene.observed.hear(dead, Err(refused), scene.now().uptime, SECOND);
     }
     scene.pass(5, &["a1", "c1"]);
-    assert_eq!(scene.commands()[0], "hongbao zone failover b --reason 'zone b is down' --dir gala");
     scene.fail_over("b");
     scene.pass(1, &ALL);
     assert_eq!(scene.kinds(), ["node_silent", "zone_to_restore", "node_silent"]);
@@ -284,8 +300,9 @@ fn no_failover_is_offered_without_two_zones_in_service() {
 
     let mut scene = Scene::running();
     scene.fail_over("c");
-    scene.pass(5, &["a1", "c1"]);
-    assert_eq!(scene.commands()[0], "hongbao zone list --dir gala");
+    scene.slow = "b1";
+    scene.pass(1, &ALL);
+    assert_eq!(scene.commands(), ["", "hongbao zone restore c --reason 'zone c is back' --dir gala"]);
 }
 
 #[test]

@@ -11,14 +11,12 @@ use admin::cluster::health;
 use admin::config::{CONTROL_GROUP, GroupList, SYSTEM_GROUP};
 use admin::error::WaitReason;
 use serde::Serialize;
-use ticket::control;
+use ticket::control::ZoneRecord;
 use world::{GroupId, NodeId, ZoneId};
 
 use super::rates::Rates;
 use super::{Observed, Watched};
 
-/// Silence after which a link counts as down. Nodes ask each other once a second.
-const LINK_SILENT_MS_MAX: u64 = 4_000;
 /// Allowance for the time that a report spends on its way to the observer.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 /// The first word of each kind of Raft group's name, and what such a group stores.
@@ -162,7 +160,7 @@ pub(super) fn zones(observed: &Observed, reports: &Reports, at: Duration) -> Vec
         // A node that is cut off knows only what was true before.
         let is_told = || reports_in(reports, zone).any(|report| report.failed_over);
         let last = observed.records.last().and_then(|records| records.zones.get(&zone));
-        let is_failed = |record: &control::ZoneRecord| record.state == control::ZoneState::Failed;
+        let is_failed = ZoneRecord::is_failed_over;
         let state = zone_state(observed, reports, (zone, &nodes), at);
         let is_seen = state != ZoneState::Unseen && nodes.iter().all(|node| node.state != NodeState::Unknown);
         ZoneView {
@@ -223,7 +221,7 @@ fn zone_state(
 ) -> ZoneState {
     let any = |state| nodes.iter().any(|node| node.state == state);
     let is_alone = |report: &NodeReport| {
-        report.activity.as_ref().is_some_and(|activity| !activity.links.values().any(is_up))
+        report.activity.as_ref().is_some_and(|activity| !activity.links.values().any(LinkReport::is_up))
     };
     if any(NodeState::Serving) {
         let has_trouble = any(NodeState::Waiting) || any(NodeState::Silent);
@@ -239,17 +237,13 @@ fn zone_state(
     }
 }
 
-fn is_up(link: &LinkReport) -> bool {
-    link.silent_ms <= LINK_SILENT_MS_MAX
-}
-
 /// Returns true if another zone reaches this one, and has done so since the observer lost it.
 fn is_heard_by_others(observed: &Observed, zone: ZoneId, at: Duration) -> bool {
     let own = observed.nodes.iter().filter(|(node, _)| node.zone() == zone);
     let lost_at = own.filter_map(|(_, watched)| watched.report.failure()).map(|failure| failure.since).max();
     let heard_at = |watched: &Watched| {
         let links = &watched.report.fresh(at)?.activity.as_ref()?.links;
-        let silence = Duration::from_millis(links.get(&zone).filter(|link| is_up(link))?.silent_ms);
+        let silence = Duration::from_millis(links.get(&zone).filter(|link| link.is_up())?.silent_ms);
         at.checked_sub(watched.report.age(at)? + silence)
     };
     let heard_at = observed.nodes.values().filter_map(heard_at).max();
@@ -262,7 +256,7 @@ pub(super) fn links(observed: &Observed, reports: &Reports) -> Vec<LinkView> {
     let fastest = |from: ZoneId, to: ZoneId| {
         let mut told = reports_in(reports, from).filter_map(|report| report.activity.as_ref()).peekable();
         told.peek()?;
-        let working = told.filter_map(|activity| activity.links.get(&to)).filter(|link| is_up(link));
+        let working = told.filter_map(|activity| activity.links.get(&to)).filter(|link| link.is_up());
         Some(working.map(|link| link.round_trip_ms).min())
     };
     let link = |one: ZoneId, other: ZoneId| {

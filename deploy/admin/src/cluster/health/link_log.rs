@@ -1,0 +1,70 @@
+//! A node's short memory of its exchanges with one other zone, from which it writes its [`LinkReport`]. Pure.
+//!
+//! Invariant: its size does not grow with time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::api::activity::LinkReport;
+
+/// Time for which a break counts. Nodes ask once a second.
+const BREAKS_KEPT_FOR: Duration = Duration::from_secs(120);
+/// Number of answers that must all be slow, so that one delay makes no link slow.
+const ROUND_TRIPS_KEPT: usize = 5;
+/// Pause after which the other zone has stopped calling. One call may take two seconds.
+const CALLS_APART_MAX: Duration = Duration::from_secs(3);
+
+/// All times are uptimes.
+#[derive(Debug, Default)]
+pub struct LinkLog {
+    answered_at: Option<Duration>,
+    round_trips: VecDeque<Duration>,
+    is_broken: bool,
+    breaks: VecDeque<Duration>,
+    /// The first and the last of the other zone's calls since their last pause.
+    calls: Option<(Duration, Duration)>,
+}
+
+impl LinkLog {
+    pub fn note_answer(&mut self, asked: Duration, now: Duration) {
+        if self.round_trips.len() == ROUND_TRIPS_KEPT {
+            self.round_trips.pop_front();
+        }
+        self.round_trips.push_back(now.saturating_sub(asked));
+        self.answered_at = Some(now);
+        self.is_broken = false;
+    }
+
+    /// Notes a request without an answer. Several in a row are one break.
+    pub fn note_silence(&mut self, now: Duration) {
+        self.breaks.retain(|at| now < *at + BREAKS_KEPT_FOR);
+        if self.answered_at.is_some() && !self.is_broken {
+            self.breaks.push_back(now);
+        }
+        self.is_broken = true;
+    }
+
+    /// Notes that a node of the other zone has asked this one.
+    pub fn note_call(&mut self, now: Duration) {
+        let first = self.calling_since(now).unwrap_or(now);
+        self.calls = Some((first, now));
+    }
+
+    fn calling_since(&self, now: Duration) -> Option<Duration> {
+        self.calls.filter(|(_, last)| now <= *last + CALLS_APART_MAX).map(|(first, _)| first)
+    }
+
+    /// Returns `None` until the zone has answered once.
+    pub fn report(&self, now: Duration) -> Option<LinkReport> {
+        let in_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let is_full = self.round_trips.len() == ROUND_TRIPS_KEPT;
+        let least = self.round_trips.iter().min().filter(|_| is_full);
+        Some(LinkReport {
+            silent_ms: in_ms(now.saturating_sub(self.answered_at?)),
+            round_trip_ms: in_ms(*self.round_trips.back()?),
+            least_round_trip_ms: least.copied().map_or(0, in_ms),
+            breaks: self.breaks.iter().filter(|at| now < **at + BREAKS_KEPT_FOR).count(),
+            calling_ms: self.calling_since(now).map_or(0, |first| in_ms(now.saturating_sub(first))),
+        })
+    }
+}
