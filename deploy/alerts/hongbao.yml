@@ -218,7 +218,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: The balancers' certificate expires within 30 days; replace it, and run `hongbao cluster apply`
+          summary: The phones' certificate expires within 30 days; replace tls/site.crt and tls/site.key, and run `hongbao cluster apply`
           runbook: docs/operating/notices.md#tokens-and-certificates
 
       - alert: NoticesAreUnknown
@@ -248,8 +248,55 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: 'Zone {{ $labels.of }} is lost; send its users elsewhere, and run `hongbao zone failover {{ $labels.of }}`'
-          runbook: docs/operating/on-call.md#a-zone-is-lost
+          summary: 'Zone {{ $labels.of }} is lost; its users move by themselves, but losing a second zone would stop the cluster'
+          runbook: docs/operating/zones.md#if-you-do-nothing
+
+      # Symptoms come and go, so the share of the time counts.
+      - alert: ZoneIsHalfAlive
+        expr: >
+          avg_over_time(max by (of) (hongbao_zone_half_alive)[2m:15s]) > 0.5
+          unless on () max(hongbao_failed_over) == 1
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: 'Zone {{ $labels.of }} takes users and serves them badly; `hongbao zone failover {{ $labels.of }} --force` takes it out'
+          runbook: docs/operating/zones.md#take-a-half-alive-zone-out
+
+      - alert: FailoverIsForgotten
+        expr: >
+          max(hongbao_failed_over == 1 and hongbao_serving == 1)
+          unless max(hongbao_zone_half_alive) == 1
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: A zone that could serve is still failed over; `hongbao zone list` names it and the command
+          runbook: docs/operating/zones.md#restore-it
+
+      # Every control node calls each port. A node may not reach its own public address, so all must agree.
+      - alert: PublicPortFails
+        expr: min by (address, socket) (hongbao_site_failing) == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: 'Phones cannot use {{ $labels.address }} at {{ $labels.socket }}; `hongbao status` says why'
+          runbook: docs/operating/on-call.md#phones-cannot-connect
+
+      - alert: UserPortIsBlocked
+        expr: hongbao_user_ports_closed{reason="blocked"} == 1
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: '{{ $labels.instance }} cannot listen for users; `hongbao status` names the port'
+          runbook: docs/operating/on-call.md#phones-cannot-connect
+
+      - alert: PublicPortsAreUnchecked
+        # Delete this rule if your nodes may not reach their public addresses, and check those from outside.
+        expr: min(hongbao_site_unchecked) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: No control node can check every public port; try the addresses from a phone
+          runbook: docs/operating/on-call.md#phones-cannot-connect
 
       - alert: ZoneIsDegraded
         expr: max by (of) (hongbao_zone_degraded) == 1
@@ -289,7 +336,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: 'No node is serving; without two zones, no write is acknowledged'
-          runbook: docs/operating/on-call.md#a-zone-is-lost
+          runbook: docs/operating/zones.md#if-two-zones-are-lost
 
       - alert: DiskDoesNotVote
         expr: hongbao_groups_without_vote > 0

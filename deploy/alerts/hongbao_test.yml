@@ -279,3 +279,52 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="NoticesAreUnknown"}', value: 1 }
+
+  - name: a zone is slow most of the time, a public port fails for all, and a node cannot listen
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_zone_half_alive{of="b",symptom="slow"}', values: '1x36 0 1x3' }
+      - { series: 'hongbao_zone_half_alive{of="b",symptom="flapping"}', values: '0x40' }
+      - { series: 'hongbao_failed_over{instance="b1"}', values: '0x40' }
+      - { series: 'hongbao_site_failing{address="x",socket="2",instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_site_failing{address="x",socket="2",instance="c1"}', values: '1x40' }
+      - { series: 'hongbao_site_unchecked{instance="a1"}', values: '1x40' }
+      - { series: 'hongbao_user_ports_closed{reason="blocked",instance="c1"}', values: '1x40' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ZoneIsHalfAlive"}', value: 1 }
+          - { labels: '{alertname="PublicPortFails"}', value: 1 }
+          - { labels: '{alertname="UserPortIsBlocked"}', value: 1 }
+          - { labels: '{alertname="PublicPortsAreUnchecked"}', value: 1 }
+
+  - name: a slow zone that is failed over, and a port that only its own node misses, fire no alert
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_zone_half_alive{of="b",symptom="slow"}', values: '1x160' }
+      - { series: 'hongbao_failed_over{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_serving{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '0x160' }
+      - { series: 'hongbao_user_ports_closed{reason="failed_over",instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_site_failing{address="x",socket="1",instance="a1"}', values: '1x160' }
+      - { series: 'hongbao_site_failing{address="x",socket="1",instance="c1"}', values: '0x160' }
+      - { series: 'hongbao_site_unchecked{instance="a1"}', values: '1x160' }
+      - { series: 'hongbao_site_unchecked{instance="c1"}', values: '0x160' }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[40m])
+        eval_time: 40m
+        exp_samples: []
+
+  - name: a zone that is well again stays failed over
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_zone_half_alive{of="b",symptom="slow"}', values: '0x160' }
+      - { series: 'hongbao_failed_over{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_serving{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '0x160' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="FailoverIsForgotten"}', value: 1 }
