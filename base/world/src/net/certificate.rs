@@ -38,7 +38,8 @@ impl Certificate {
         chain(pem)?.iter().map(|der| Certificate::read(der)).collect()
     }
 
-    pub(super) fn read(der: &[u8]) -> io::Result<Certificate> {
+    /// Reads one certificate in the binary form, DER.
+    pub fn read(der: &[u8]) -> io::Result<Certificate> {
         let (_, parsed) = parse_x509_certificate(der).map_err(|error| unreadable(&error))?;
         let names = parsed.subject_alternative_name().map_err(|error| unreadable(&error))?;
         let names = names.iter().flat_map(|names| &names.value.general_names);
