@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes a container image of the Debian package, with no daemon: image.sh hongbao.deb hongbao-image.tar NAME:TAG
-# The image runs a node, the treasury or the balancer, under any user id. Docker, podman and containerd load the file.
+# The image runs a node or the treasury, under any user id. Docker, podman and containerd load the file.
 set -euo pipefail
 umask 022
 USER_ID=10001
@@ -17,11 +17,10 @@ chmod 755 "$work"
 own=$work/own
 dpkg-deb --extract "$package" "$own"
 rm -r "$own/usr/bin/hongbao-sim" "$own/usr/lib"
-install -D -m 755 ../nginx/run.sh "$own/usr/local/lib/hongbao/run-balancer.sh"
 install -m 755 ../setup/libraries.sh "$work"
 
 # A new volume takes the mode of its folder, and so admits any user id.
-OWN=$own mmdebstrap --quiet --variant=essential --include=libstdc++6,ca-certificates,nginx,curl,age \
+OWN=$own mmdebstrap --quiet --variant=essential --include=libstdc++6,ca-certificates,age \
   --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
   --customize-hook='cp -r "$OWN/usr" "$1" && "$OWN/../libraries.sh" "$OWN/usr/bin/hongbao" "$1"' \
   --customize-hook='install -d -m 1777 "$1/var/lib/hongbao"' \

@@ -7,6 +7,9 @@ labels:
   hongbao/part: {{ .name }}
   hongbao/votes: {{ .part.votes | quote }}
   hongbao/office: {{ hasKey .part.ports "office" | quote }}
+  {{- if hasKey .part.ports "https" }}
+  hongbao/site: "true"
+  {{- end }}
 annotations:
   hongbao/revision: {{ .part.revision | quote }}
 {{- end }}
@@ -29,7 +32,12 @@ securityContext:
   {{- end }}
 volumes:
   - name: secret
-    secret: { secretName: {{ .name }}, defaultMode: 288 } # 0440
+    secret:
+      secretName: {{ .name }}
+      defaultMode: 288 # 0440
+      {{- with .part.bundle }}
+      items: [{ key: {{ . }}, path: bundle.tar }, { key: identity, path: identity }]
+      {{- end }}
   - name: scratch
     emptyDir: {}
 {{- end }}
@@ -42,4 +50,13 @@ securityContext:
   readOnlyRootFilesystem: true
   allowPrivilegeEscalation: false
   capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* The type of a service for phones. It takes the type's name. */}}
+{{- define "hongbao.public" -}}
+type: {{ . }}
+{{- if ne . "ClusterIP" }}
+# The nodes limit each user's address, so they must see it.
+externalTrafficPolicy: Local
+{{- end }}
 {{- end }}

@@ -12,10 +12,13 @@ spec:
         - podSelector:
             matchLabels: { app.kubernetes.io/name: hongbao, app.kubernetes.io/component: node }
       ports: [{ port: raft }, { port: peers }, { port: admin }]
+    - ports: [{ port: https }]
+    {{- if .Values.hasBalancers }}
     - from:
         - podSelector:
             matchLabels: { app.kubernetes.io/name: hongbao, app.kubernetes.io/component: balancer }
       ports: [{ port: edge }]
+    {{- end }}
     - from:
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: {{ .Release.Namespace }}-treasury }

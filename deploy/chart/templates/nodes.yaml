@@ -59,7 +59,13 @@ spec:
           # The pod only holds the volume, until it has been sent the restored data.
           command: [sleep, infinity]
           {{- end }}
+          {{- if and $part.digests (hasKey $part.ports "https") }}
+          readinessProbe: { httpGet: { path: /readyz/users, port: probes }, periodSeconds: 2, timeoutSeconds: 3 }
+          # The shared service needs a moment to stop sending users here.
+          lifecycle: { preStop: { exec: { command: [sleep, "3"] } } }
+          {{- else }}
           readinessProbe: { httpGet: { path: /readyz, port: probes }, periodSeconds: 2, timeoutSeconds: 3 }
+          {{- end }}
           ports:
             - { name: probes, containerPort: 7008 }
             {{- range $port, $number := $part.ports }}

@@ -2,6 +2,7 @@
 //!
 //! Invariants: one run at a time has a machine. The agent decides nothing, and leaves no process behind.
 
+mod balancer;
 mod facts;
 mod install;
 mod layout;
@@ -79,7 +80,11 @@ impl Agent {
                 check_whole(body)?;
                 json(install::install(&installation, &archive)?)
             }
-            Request::Uninstall { part } => json(install::uninstall(&part)?),
+            Request::Uninstall { part } => {
+                balancer::remove()?;
+                json(install::uninstall(&part)?)
+            }
+            Request::RemoveBalancer => json(balancer::remove()?),
             Request::Log { part } => json(system::log(&layout::Layout::of(&part).unit)),
         }
     }

@@ -9,6 +9,7 @@ mod supply;
 mod survey;
 mod wait;
 
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,19 +20,21 @@ use admin::cluster::nodes::{self, NodeStep};
 use admin::config::{Cluster, Node};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use shell::cluster_dir::ClusterDir;
-use world::NodeId;
+use shell::cluster_dir::{ClusterDir, KeyPair};
 use world::blocking::off_the_scheduler;
+use world::clock::SystemClock;
+use world::net::Authorities;
+use world::{Clock, NodeId};
 
 use crate::certificates::Holder;
 use crate::kubernetes::Pods;
-use crate::part::Part;
+use crate::part::{Part, SiteCertificate};
 use crate::plan::{self, Edit, Situation, Step};
 use crate::platform::Platform;
 use crate::record::{Record, Stage};
-use crate::retire;
 use crate::ssh::Machines;
 use crate::wanted::Wanted;
+use crate::{retire, site};
 
 /// Longer than a back end has for a connection and an answer.
 const PAYER_ANSWERS_WITHIN: Duration = Duration::from_secs(25);
@@ -58,7 +61,10 @@ pub struct Apply<'a> {
     record: Record,
     steps: Vec<Step>,
     edits: Vec<Edit>,
+    site_certificate: Option<SiteCertificate>,
     is_forming: bool,
+    /// The nodes beside which a balancer of version 0.4.0 still has the port for phones.
+    balancers: BTreeSet<NodeId>,
     /// The nodes that `cluster.toml` no longer has.
     leaving: Vec<Node>,
     /// The nodes that answered when the plan was made.
@@ -108,9 +114,11 @@ impl<'a> Apply<'a> {
     /// Checks every machine, and makes the plan. `Refused` if a machine is unfit, or a guard forbids the plan.
     pub async fn prepare(dir: &'a ClusterDir, options: Options<'a>) -> Result<Apply<'a>> {
         let lock = lock(dir)?;
-        let mut wanted = Wanted::load(dir)?;
+        let wanted = Wanted::load(dir)?;
         check_description(dir, &wanted.cluster)?;
         dir.check_treasury_office(&wanted.cluster)?;
+        let tls = wanted.cluster.tls_dir.as_deref().filter(|_| wanted.cluster.serves_site());
+        let site_pair = tls.map(KeyPair::of_site).transpose()?;
         let mut platform: Box<dyn Platform> = match wanted.cluster.kubernetes() {
             Some(kubernetes) => Box::new(Pods::new(&wanted.cluster, kubernetes, options.timeout)),
             None => Box::new(Machines::new(&wanted.cluster)),
@@ -118,11 +126,12 @@ impl<'a> Apply<'a> {
         let connected = connect(&wanted.cluster, options.reason)?;
         (options.tell)("checking the machines");
         let situation =
-            Box::pin(survey::survey(&mut wanted, &mut *platform, &connected, &options.program)).await?;
+            Box::pin(survey::survey(&wanted, &mut *platform, &connected, &options.program)).await?;
         let applied = situation.record.settings.as_deref().unwrap_or(&wanted.text);
         let edits = plan::edits(applied, &wanted.text);
         check_first_start(&edits)?;
         let steps = plan::plan(&situation)?;
+        let site_certificate = site_pair.map(|pair| check_site(&pair, &situation)).transpose()?.flatten();
         let leaving: Vec<Node> = situation.leaving().into_values().cloned().collect();
         check_bundles(&wanted, &*platform, &situation)?;
         check_membership(&connected, &steps, &leaving).await?;
@@ -130,6 +139,8 @@ impl<'a> Apply<'a> {
             is_forming: situation.is_forming(),
             answering: situation.reports.keys().copied().collect(),
             record: situation.record,
+            balancers: situation.balancers,
+            site_certificate,
             options,
             wanted,
             platform,
@@ -148,6 +159,11 @@ impl<'a> Apply<'a> {
     /// Returns the settings that have changed since the last complete run.
     pub fn edits(&self) -> &[Edit] {
         &self.edits
+    }
+
+    /// Returns the certificate for phones, if the plan installs it.
+    pub fn site_certificate(&self) -> Option<&SiteCertificate> {
+        self.site_certificate.as_ref()
     }
 
     /// Takes the steps, and stops at the first that fails. Returns a client of the cluster.
@@ -198,12 +214,21 @@ fn check_first_start(edits: &[Edit]) -> Result<()> {
     Err(OpError::new(ErrorKind::Refused, message))
 }
 
+fn check_site(pair: &KeyPair, situation: &Situation) -> Result<Option<SiteCertificate>> {
+    let installed: Vec<&SiteCertificate> = situation.installed.values().flat_map(|it| &it.site).collect();
+    let checked =
+        site::check(pair, &situation.cluster, &installed, &Authorities::System, SystemClock::new().now());
+    checked.map_err(|error| {
+        let message = format!("{error}\nNothing was changed.");
+        error.with_message(message)
+    })
+}
+
 /// Makes every bundle whose certificate exists, so that a missing or wrong file is found before any change.
 fn check_bundles(wanted: &Wanted<'_>, platform: &dyn Platform, situation: &Situation) -> Result<()> {
     let is_outdated = |part: &&Part| match part {
         Part::Node(node) => situation.outdated.contains(&Holder::Node(*node)),
         Part::Treasury(_) => situation.outdated.contains(&Holder::Treasury),
-        Part::Balancer(_) => false,
     };
     let mut parts = situation.wanted.keys().filter(|part| !is_outdated(part));
     parts.try_for_each(|part| wanted.payload(part, platform).map(drop))

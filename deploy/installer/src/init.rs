@@ -20,11 +20,12 @@ use treasury::directory::write_file;
 use treasury::setup::Setup;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
+use world::net::Authorities;
 use world::subject::NodeRole;
 use world::{Clock, ZoneId, wrap};
 use zeroize::Zeroizing;
 
-use crate::balancer;
+use crate::site;
 
 const WALLET_SECRET: &str = "secrets/wallet.secret";
 
@@ -74,28 +75,36 @@ impl Description {
     /// Returns true if it names more than nodes and their office.
     pub fn names_services(&self) -> bool {
         let has_people = self.shape.first_start.is_some() || !self.invited.is_empty();
-        has_people || self.payout.is_some() || self.site_certificate.is_some() || self.backup.is_some()
+        has_people || self.payout.is_some() || self.shape.site.is_some() || self.backup.is_some()
     }
 
     /// Returns the cluster that [`Description::create`] would describe. It writes nothing, and calls no store.
     pub fn try_create(mut self, dir: &Path) -> Result<Cluster> {
         self.check_treasury_office()?;
-        self.place_services()?;
+        self.place_payers();
         self.invite()?;
         self.gather_payout_files()?;
-        let mut cluster =
-            ClusterDir::try_create(dir, name_of(dir), self.shape, self.treasurers, self.payout)?;
+        let mut cluster = ClusterDir::try_create(
+            dir,
+            name_of(dir),
+            self.shape.clone(),
+            self.treasurers,
+            self.payout.clone(),
+        )?;
+        self.check_site(&cluster)?;
         cluster.backup = self.backup.map(|(backup, _)| backup);
         Ok(cluster)
     }
 
     pub async fn create(mut self, dir: &Path) -> Result<Created> {
         self.check_treasury_office()?;
-        self.place_services()?;
+        self.place_payers();
         let codes = self.invite()?;
         let (files, wallet_secret) = self.gather_payout_files()?;
         let name = name_of(dir);
-        ClusterDir::try_create(dir, name, self.shape.clone(), self.treasurers, self.payout.clone())?;
+        let cluster =
+            ClusterDir::try_create(dir, name, self.shape.clone(), self.treasurers, self.payout.clone())?;
+        self.check_site(&cluster)?;
         // Only with a store, which has these keys too: otherwise the loss of the identity would lose the money.
         let identity = if self.backup.is_some() { shell::identity::wrap_own_keys()? } else { None };
         let made = ClusterDir::create(
@@ -130,9 +139,8 @@ impl Description {
             (TREASURY_OFFICE, self.treasury_office_certificate),
         ];
         for (name, pair) in certificates {
-            pair.iter().try_for_each(|KeyPair { chain, key, .. }| {
-                dir.install_certificate(name, chain.as_bytes(), key)
-            })?;
+            pair.iter()
+                .try_for_each(|pair| dir.install_certificate(name, pair.chain().as_bytes(), &pair.key))?;
         }
         let Some((backup, bucket_keys)) = self.backup else { return Ok(None) };
         let setup = Setup { dir, backup, bucket_keys, wraps: dir.wraps_operators_key()? };
@@ -164,8 +172,8 @@ impl Description {
         Ok(())
     }
 
-    /// Gives each zone a payer and a balancer, if the description calls for them.
-    fn place_services(&mut self) -> Result<()> {
+    /// Gives each zone a payer, if the back end needs one.
+    fn place_payers(&mut self) {
         let nodes = &mut self.shape.nodes;
         let needs_payers = self.payout.as_ref().is_some_and(|payout| payout.backend != Backend::File);
         if needs_payers && !nodes.iter().any(|node| node.plays(NodeRole::Payer)) {
@@ -173,12 +181,13 @@ impl Description {
                 voter.roles.insert(NodeRole::Payer);
             }
         }
-        if self.site_certificate.is_some() {
-            balancer::check_roles(nodes)?;
-            let hosts = first_of_each_zone(nodes, balancer::serves_all_calls);
-            self.shape.install.get_or_insert_default().balancers = hosts.iter().map(|node| node.id).collect();
-        }
-        Ok(())
+    }
+
+    /// Checks that phones would take the certificate at each of their addresses.
+    fn check_site(&self, cluster: &Cluster) -> Result<()> {
+        cluster.site.iter().try_for_each(|table| site::check_listed(table, &cluster.nodes))?;
+        let Some(pair) = &self.site_certificate else { return Ok(()) };
+        site::check(pair, cluster, &[], &Authorities::System, SystemClock::new().now()).map(drop)
     }
 
     /// Generates the invitations' codes, and puts their digests into the description.

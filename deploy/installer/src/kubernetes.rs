@@ -3,23 +3,25 @@
 //! Invariants: the release's values change only for the parts that are being installed, so a pod that Kubernetes
 //! moves meanwhile keeps its image and its settings. A node's pod restarts only when it is deleted.
 
+mod balancers;
 mod fitness;
+mod secrets;
 mod tools;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use admin::config::{Cluster, Kubernetes, TREASURY};
+use admin::config::{Cluster, HTTPS_PORT, Kubernetes, SiteAddress, TREASURY};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shell::cluster_dir::NODE_USER;
 use ticket::digest::Digest;
+use tokio::runtime::Handle;
 use world::NodeId;
-use world::wrap::Identity;
+use world::poll::Poll;
 
 use self::fitness::items;
 use self::tools::{get, kubectl};
@@ -29,12 +31,11 @@ use crate::platform::{Inspection, Payload, Platform, Restart};
 
 const PART_LABEL: &str = "hongbao/part";
 const REVISION_ANNOTATION: &str = "hongbao/revision";
-/// Any pod may have an address in these. The network policy lets only balancers reach the users' port.
-const PRIVATE_NETWORKS: [&str; 5] =
-    ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
+/// The name of a pod's port for phones. The balancers of version 0.4.0 have it too, so one service leads to both.
+const SITE_PORT: &str = "https";
 /// The chart's values whose change needs no restart. They change the text of `cluster.toml`, and so reach the release.
-const VALUES_BESIDE_PODS: [&str; 4] =
-    ["balancerService", "officeService", "treasuryOfficeService", "networkPolicy"];
+const VALUES_BESIDE_PODS: [&str; 5] =
+    ["balancerService", "nodeServices", "officeService", "treasuryOfficeService", "networkPolicy"];
 
 pub struct Pods {
     cluster: Cluster,
@@ -43,6 +44,8 @@ pub struct Pods {
     timeout: Duration,
     /// The release's parts by name.
     released: BTreeMap<String, Released>,
+    /// The nodes beside which a balancer of version 0.4.0 is left.
+    balancers: BTreeSet<NodeId>,
 }
 
 /// The chart's values of one part.
@@ -55,6 +58,10 @@ struct Released {
     /// True for a storage node.
     votes: bool,
     ports: BTreeMap<String, u16>,
+    /// The port of the service that leads phones to this node alone, if it has an address of its own.
+    public_port: Option<u16>,
+    /// The entry of its Secret that has the bundle; `None` for that of version 0.4.0.
+    bundle: Option<String>,
     /// The id of the cluster whose data a node's volume has.
     cluster: String,
     /// `None` while a node's pod only waits for restored data.
@@ -66,7 +73,6 @@ struct Released {
 fn name_of(part: &Part) -> String {
     match part {
         Part::Node(id) => id.to_string(),
-        Part::Balancer(id) => format!("balancer-{id}"),
         Part::Treasury(_) => TREASURY.to_owned(),
     }
 }
@@ -77,7 +83,13 @@ fn selector(part: &Part) -> String {
 
 impl Pods {
     pub fn new(cluster: &Cluster, settings: &Kubernetes, timeout: Duration) -> Pods {
-        Pods { cluster: cluster.clone(), settings: settings.clone(), timeout, released: BTreeMap::new() }
+        Pods {
+            cluster: cluster.clone(),
+            settings: settings.clone(),
+            timeout,
+            released: BTreeMap::new(),
+            balancers: BTreeSet::new(),
+        }
     }
 
     fn ports_of(&self, id: NodeId) -> Result<BTreeMap<String, u16>> {
@@ -95,7 +107,8 @@ impl Pods {
             .chain(node.link.iter().map(|it| ("link", it)))
             .chain(office.iter().map(|it| ("office", it)));
         let port_of = |address: &str| node.listens_at(address).rsplit(':').next()?.parse().ok();
-        Ok(named.filter_map(|(name, address)| Some((name.to_owned(), port_of(address)?))).collect())
+        let ports = named.filter_map(|(name, address)| Some((name.to_owned(), port_of(address)?)));
+        Ok(ports.chain(self.cluster.site_port(node).map(|port| (SITE_PORT.to_owned(), port))).collect())
     }
 
     /// Returns the ports of the treasury's pod and of its Service. No Service reaches an office at `localhost`.
@@ -110,16 +123,18 @@ impl Pods {
     fn release(&mut self, part: &Part, digests: Option<Digests>) -> Result<()> {
         let (kind, beside, ports) = match part {
             Part::Node(id) => ("node", Some(id), self.ports_of(*id)?),
-            Part::Balancer(id) => ("balancer", Some(id), BTreeMap::new()),
             Part::Treasury(_) => ("treasury", None, self.treasury_ports()),
         };
         let image = self.settings.image.clone();
         let at_start = digests.map(|digests| (digests.settings, digests.keys));
+        let own_address = self.cluster.site.as_ref().and_then(|site| site.nodes.get(&part.node()?));
         let released = Released {
             kind: kind.to_owned(),
             zone: beside.map(|id| self.settings.zones[&id.zone()].clone()),
             votes: part.node().is_some_and(|id| self.cluster.is_storage_node(id)),
+            public_port: own_address.filter(|_| ports.contains_key(SITE_PORT)).map(SiteAddress::port),
             ports,
+            bundle: Some(secrets::entry_for(&image)),
             cluster: self.cluster.disk_mark().to_owned(),
             revision: Digest::of(&ticket::control::encode(&(&image, at_start))).to_string(),
             image,
@@ -129,27 +144,34 @@ impl Pods {
         Ok(())
     }
 
-    fn upgrade(&self) -> Result<()> {
+    fn values(&self) -> Value {
+        let shared = self.cluster.site.as_ref().and_then(|site| site.shared.first());
         let mut values = json!(self.settings.values);
         values["parts"] = json!(self.released);
-        tools::upgrade(&self.settings.namespace, &values)
+        values["sharedPort"] = json!(shared.map_or(HTTPS_PORT, SiteAddress::port));
+        values["hasBalancers"] = json!(!self.balancers.is_empty());
+        values
     }
 
-    /// Writes a part's Secret, with its namespace. A part keeps its identity, which has wrapped keys on its volume.
-    fn write_secret(&self, part: &Part, bundle: &[u8]) -> Result<()> {
-        let namespace = self.place(part);
-        let name = name_of(part);
-        if get(&namespace, &["namespace", &namespace])?.is_null() {
-            tools::apply(
-                &json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }),
-            )?;
+    fn upgrade(&self) -> Result<()> {
+        balancers::keep(&self.settings.namespace, &self.balancers)?;
+        tools::upgrade(&self.settings.namespace, &self.values())
+    }
+
+    fn write_secret(&self, part: &Part, bundle: &[u8], keeps_others: bool) -> Result<()> {
+        secrets::write(&self.place(part), &name_of(part), &self.settings.image, bundle, keeps_others)
+    }
+
+    /// Waits until a StatefulSet has made a node's pod. Before 1.31, `kubectl wait` fails for one that is missing.
+    fn await_creation(&mut self, node: NodeId, pod: &str) -> Result<()> {
+        let mut poll = Poll::within(self.timeout);
+        while get(&self.settings.namespace, &[pod])?.is_null() {
+            if !Handle::current().block_on(poll.again()) {
+                let message = format!("Kubernetes has not made {pod}\n{}", self.log(&Part::Node(node)));
+                return Err(OpError::new(ErrorKind::Unavailable, message));
+            }
         }
-        let known = get(&namespace, &["secret", &name])?["data"]["identity"].as_str().map(str::to_owned);
-        let identity = known.unwrap_or_else(|| BASE64.encode(Identity::generate().to_text().as_bytes()));
-        tools::apply(&json!({
-            "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name, "namespace": namespace },
-            "data": { "bundle.tar": BASE64.encode(bundle), "identity": identity },
-        }))
+        Ok(())
     }
 
     /// Deletes the pods of these nodes, and waits for their end. Their StatefulSets make new ones.
@@ -191,11 +213,16 @@ impl Pods {
             part.node().map(|id| get(&namespace, &["persistentvolumeclaim", &format!("data-{id}-0")]));
         let has_volume = claim.transpose()?.is_some_and(|claim| claim["status"]["phase"] == "Bound");
         let owner = released.map_or(self.cluster.disk_mark(), |released| &released.cluster);
+        let of_node = released.filter(|_| part.node().is_some());
+        let site =
+            of_node.map(|it| secrets::site_certificate(&namespace, &name_of(part), it.bundle.as_deref()));
+        let site = site.transpose()?.flatten();
         Ok(Installed {
             is_running: pod.is_some() && released.is_some_and(|released| released.digests.is_some()),
             has_program: released.is_some_and(|released| released.image == self.settings.image),
             digests: current.and_then(|released| released.digests),
             disk: has_volume.then(|| owner.to_owned()),
+            site,
         })
     }
 }
@@ -215,41 +242,45 @@ impl Platform for Pods {
     fn place(&self, part: &Part) -> String {
         match part {
             Part::Treasury(namespace) => namespace.clone(),
-            Part::Node(_) | Part::Balancer(_) => self.settings.namespace.clone(),
+            Part::Node(_) => self.settings.namespace.clone(),
         }
     }
 
     fn inspect(&mut self, cluster: &Cluster, wanted: &BTreeMap<Part, Digests>) -> Result<Inspection> {
         let namespace = &self.settings.namespace;
         let machines = get(namespace, &["nodes"])?;
-        let findings =
-            fitness::findings(cluster, &self.settings, &machines, &get(namespace, &["storageclasses"])?);
+        let released = serde_json::from_value::<Option<_>>(tools::values(namespace)?["parts"].clone());
+        self.released =
+            released.context(ErrorKind::Conflict, "reading the values of the release")?.unwrap_or_default();
+        self.released.retain(|_, released| released.kind != balancers::KIND);
+        self.balancers = balancers::find(namespace)?;
+        let installed: BTreeMap<Part, Installed> =
+            wanted.keys().map(|part| Ok((part.clone(), self.installed(part)?))).collect::<Result<_>>()?;
+
+        let mut findings = fitness::findings(cluster, &self.settings, &machines);
+        // The class of a volume that exists cannot change, and no longer matters.
+        if installed.iter().any(|(part, installed)| part.node().is_some() && installed.disk.is_none()) {
+            findings.extend(fitness::storage_finding(&self.settings, &get(namespace, &["storageclasses"])?));
+        }
         if !findings.is_empty() {
             return Err(OpError::new(
                 ErrorKind::Refused,
                 format!("{}\nNothing was changed.", findings.join("\n")),
             ));
         }
-        let released = serde_json::from_value::<Option<_>>(tools::values(namespace)?["parts"].clone());
-        self.released =
-            released.context(ErrorKind::Conflict, "reading the values of the release")?.unwrap_or_default();
-        let installed =
-            wanted.keys().map(|part| Ok((part.clone(), self.installed(part)?))).collect::<Result<_>>()?;
-        let networks = PRIVATE_NETWORKS.iter().filter(|_| cluster.balancers().next().is_some());
-        let balancer_addresses = networks.map(|network| network.parse().expect("a network")).collect();
-        Ok(Inspection { installed, balancer_addresses })
+        Ok(Inspection { installed, balancers: self.balancers.clone() })
     }
 
     fn restore(&mut self, nodes: &[(NodeId, PathBuf)]) -> Result<()> {
         for (node, _) in nodes {
-            self.write_secret(&Part::Node(*node), b"")?;
+            self.write_secret(&Part::Node(*node), b"", false)?;
             self.release(&Part::Node(*node), None)?;
         }
         self.upgrade()?;
         self.delete_pods(nodes.iter().map(|(node, _)| *node))?;
         for (node, archive) in nodes {
             let pod = format!("pod/{node}-0");
-            self.await_pod(&Part::Node(*node), &["wait", "--for=create", &pod])?;
+            self.await_creation(*node, &pod)?;
             self.await_pod(&Part::Node(*node), &["wait", "--for=jsonpath={.status.phase}=Running", &pod])?;
             let mut agent = Command::new("kubectl");
             agent.args([
@@ -275,21 +306,25 @@ impl Platform for Pods {
         // A pod that the upgrade creates needs no restart.
         let with_pods: Vec<NodeId> = nodes.filter(|id| self.released.contains_key(&id.to_string())).collect();
         for Payload { part, digests, bundle } in payloads {
-            self.write_secret(part, &bundle.to_tar(NODE_USER)?)?;
+            self.write_secret(part, &bundle.to_tar(NODE_USER)?, restart == Restart::Yes)?;
             self.release(part, Some(*digests))?;
         }
         self.upgrade()?;
         if restart == Restart::Yes {
             self.delete_pods(with_pods.into_iter())?;
         }
-        for Payload { part, digests, .. } in payloads {
+        for Payload { part, digests, bundle } in payloads {
             if restart == Restart::No {
                 // A change of its pod makes the kubelet fetch the Secret now, instead of within minutes.
                 let files = format!("hongbao/files={}", digests.files);
                 kubectl(&self.place(part), &["annotate", "pods", "--overwrite", &selector(part), &files])?;
-            } else if part.node().is_none() {
+                continue;
+            }
+            if part.node().is_none() {
                 self.await_pod(part, &["rollout", "status", &format!("deployment/{}", name_of(part))])?;
             }
+            // The old pod is gone, so no other image needs its bundle.
+            self.write_secret(part, &bundle.to_tar(NODE_USER)?, false)?;
         }
         Ok(())
     }
@@ -298,6 +333,12 @@ impl Platform for Pods {
         self.released.remove(&name_of(part));
         self.upgrade()?;
         kubectl(&self.place(part), &["delete", "secret", "--ignore-not-found", &name_of(part)]).map(drop)
+    }
+
+    fn remove_balancer(&mut self, beside: NodeId) -> Result<()> {
+        balancers::remove(&self.settings.namespace, beside, self.timeout)?;
+        self.balancers.remove(&beside);
+        if self.balancers.is_empty() { self.upgrade() } else { Ok(()) }
     }
 
     fn log(&mut self, part: &Part) -> String {

@@ -9,7 +9,6 @@
 
 pub mod agent;
 pub mod apply;
-mod balancer;
 mod certificates;
 pub mod container;
 pub mod init;
@@ -19,5 +18,6 @@ pub mod plan;
 mod platform;
 mod record;
 pub mod retire;
+pub mod site;
 mod ssh;
 mod wanted;

@@ -2,19 +2,20 @@
 //!
 //! Not here: what follows from that state (`plan`).
 
+use std::collections::BTreeSet;
 use std::fmt;
 
+use admin::text::rfc3339;
 use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
-use world::NodeId;
+use world::net::Certificate;
+use world::{NodeId, UnixMs};
 
 /// One service on one machine, or in one pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Part {
     Node(NodeId),
-    /// The balancer beside this node.
-    Balancer(NodeId),
     /// The treasury on this machine, or in this namespace.
     Treasury(String),
 }
@@ -23,7 +24,7 @@ impl Part {
     pub fn node(&self) -> Option<NodeId> {
         match self {
             Part::Node(id) => Some(*id),
-            Part::Balancer(_) | Part::Treasury(_) => None,
+            Part::Treasury(_) => None,
         }
     }
 }
@@ -32,7 +33,6 @@ impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Part::Node(id) => write!(f, "{id}"),
-            Part::Balancer(id) => write!(f, "the balancer beside {id}"),
             Part::Treasury(place) => write!(f, "the treasury at {place}"),
         }
     }
@@ -58,6 +58,41 @@ pub struct Installed {
     pub digests: Option<Digests>,
     /// The id of the cluster whose data a node's disk holds; `None` for an empty disk.
     pub disk: Option<String>,
+    /// The certificate for phones that a node has.
+    pub site: Option<SiteCertificate>,
+}
+
+/// The description of a certificate for phones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteCertificate {
+    pub names: BTreeSet<String>,
+    pub expires_ms: UnixMs,
+    /// The digest of the chain, in any order.
+    pub chain: Digest,
+}
+
+impl SiteCertificate {
+    /// Describes a chain whose holder comes first; `None` if it is empty.
+    pub(crate) fn of(chain: &[Certificate]) -> Option<SiteCertificate> {
+        let own = chain.first()?;
+        let fingerprints: BTreeSet<_> = chain.iter().map(|certificate| certificate.fingerprint).collect();
+        Some(SiteCertificate {
+            names: own.hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
+            expires_ms: own.expires,
+            chain: Digest::of(&ticket::control::encode(&fingerprints)),
+        })
+    }
+
+    /// Describes the file that a node has; `None` if it is no chain.
+    pub(crate) fn installed(file: &[u8]) -> Option<SiteCertificate> {
+        SiteCertificate::of(&Certificate::read_all(file).ok()?)
+    }
+}
+
+impl fmt::Display for SiteCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "for {}, valid until {}", listed(&self.names), rfc3339(self.expires_ms))
+    }
 }
 
 /// Lists names for people: `a1, b1, c1`.

@@ -1,10 +1,10 @@
 //! Decides which steps make the machines match `cluster.toml`. Pure.
 //!
 //! ```text
-//!   certificates --> start what does not run --> files --> leaving nodes --> zone by zone --> balancers, treasury
+//!   certificates --> start what does not run --> files --> leaving nodes --> zone by zone --> treasury
 //! ```
 //! Invariants: nodes that serve restart one zone at a time, after all others were started. No step overwrites a disk
-//! of this cluster.
+//! of this cluster. The balancers of version 0.4.0 go only after the last zone, so an upgrade that fails can be undone.
 
 mod edits;
 mod guards;
@@ -39,13 +39,17 @@ pub(crate) fn plan(situation: &Situation) -> Result<Vec<Step>> {
         steps.push(Step::Start { nodes: starting.clone() });
     }
     steps.extend(admitted.into_iter().map(|node| Step::Admit { node }));
-    // Before nodes leave, so that the balancers send them no more users.
+    // Before nodes leave, so that phones no longer hear of their addresses.
     let parts = refreshed(situation, &starting);
     if !parts.is_empty() {
         steps.push(Step::Refresh { parts });
     }
     steps.extend(situation.leaving().into_keys().map(|node| Step::Remove { node }));
     steps.extend(zone_steps(situation, restarts));
+    steps.extend(situation.balancers.iter().map(|node| Step::RemoveBalancer { node: *node }));
+    if situation.lists_balancers() {
+        steps.push(Step::ForgetBalancers);
+    }
     steps.extend(services(situation));
     let unwanted = situation.record.places.iter().map(|(part, _)| part.clone());
     let unwanted = unwanted.chain(situation.leaving().into_keys().map(Part::Node));
@@ -64,7 +68,6 @@ fn preparations(situation: &Situation) -> Vec<Step> {
     if !holders.is_empty() {
         steps.push(Step::Issue { holders });
     }
-    steps.extend(situation.new_addresses.clone().map(|addresses| Step::ListBalancers { addresses }));
     if !nodes.is_empty() {
         steps.push(Step::Restore { nodes });
     }

@@ -2,14 +2,13 @@
 //!
 //! Invariants: every call is safe to repeat. No call decides when a part may stop; `plan` and `apply` do that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use admin::config::Cluster;
 use admin::error::Result;
 use shell::bundle::Bundle;
 use world::NodeId;
-use world::net::Network;
 
 use crate::part::{Digests, Installed, Part};
 
@@ -30,8 +29,8 @@ pub enum Restart {
 
 pub struct Inspection {
     pub installed: BTreeMap<Part, Installed>,
-    /// The addresses from which balancers call the nodes.
-    pub balancer_addresses: Vec<Network>,
+    /// The nodes beside which version 0.4.0 has installed a balancer.
+    pub balancers: BTreeSet<NodeId>,
 }
 
 /// Machines, or Kubernetes. Its calls block.
@@ -56,6 +55,9 @@ pub trait Platform {
 
     /// Stops a part, and deletes its certificates and keys. A node's data stays.
     fn uninstall(&mut self, part: &Part, place: &str) -> Result<()>;
+
+    /// Stops the balancer beside a node, which lets its calls finish, and deletes its files.
+    fn remove_balancer(&mut self, beside: NodeId) -> Result<()>;
 
     /// Returns the last lines of a part's log, or why there are none.
     fn log(&mut self, part: &Part) -> String;

@@ -8,10 +8,10 @@
 
 use admin::config::{Cluster, INSTALLATION_FORMAT, Node};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use shell::cluster_dir::ClusterDir;
-use world::ZoneId;
 use world::disk::{Disk, RealDisk, is_absent};
+use world::{NodeId, ZoneId};
 
 use crate::part::Part;
 
@@ -33,6 +33,7 @@ pub struct Record {
     cluster: String,
     pub stage: Stage,
     /// The parts that may be installed, each with its place.
+    #[serde(deserialize_with = "without_balancers")]
     pub places: Vec<(Part, String)>,
     /// Nodes whose removal has begun.
     pub leaving: Vec<Node>,
@@ -40,6 +41,23 @@ pub struct Record {
     pub drained: Option<ZoneId>,
     /// The text of `cluster.toml` at the end of the last complete run.
     pub settings: Option<String>,
+}
+
+/// Reads the places. Version 0.4.0 also lists its balancers there, which the platforms find by themselves.
+fn without_balancers<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(Part, String)>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    enum Listed {
+        Node(NodeId),
+        Balancer(serde::de::IgnoredAny),
+        Treasury(String),
+    }
+    let known = |(listed, place)| match listed {
+        Listed::Node(id) => Some((Part::Node(id), place)),
+        Listed::Balancer(_) => None,
+        Listed::Treasury(name) => Some((Part::Treasury(name), place)),
+    };
+    Ok(Vec::<(Listed, String)>::deserialize(from)?.into_iter().filter_map(known).collect())
 }
 
 impl Record {
@@ -92,6 +110,13 @@ mod tests {
     fn format_1_is_read_and_written() {
         let record = Record::parse(SAMPLE.as_bytes()).expect("read");
         assert!(record.has(&Part::Treasury("finance".to_owned())));
+        assert_eq!(serde_json::to_string(&record).expect("JSON"), SAMPLE);
+    }
+
+    #[test]
+    fn the_balancers_of_0_4_0_are_skipped() {
+        let with_balancer = SAMPLE.replace(r#""places":["#, r#""places":[[{"balancer":"a1"},"a1.example"],"#);
+        let record = Record::parse(with_balancer.as_bytes()).expect("read");
         assert_eq!(serde_json::to_string(&record).expect("JSON"), SAMPLE);
     }
 

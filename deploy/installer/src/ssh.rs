@@ -6,17 +6,15 @@ mod fitness;
 mod login;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::thread;
 
 use admin::config::{Cluster, Location};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use shell::cluster_dir::NODE_USER;
 use ticket::digest::Digest;
 use tokio::runtime::Handle;
 use world::clock::SystemClock;
-use world::net::Network;
 use world::{Clock, NodeId, UnixMs};
 
 use self::fitness::ClockReading;
@@ -125,25 +123,18 @@ impl Machines {
         Ok(())
     }
 
-    /// Checks the routes between the machines, and from here. Returns findings, and the balancers' addresses.
-    fn try_routes(&mut self, listening: &BTreeSet<&String>) -> Result<(Vec<String>, BTreeSet<IpAddr>)> {
+    /// Checks the routes between the machines, and from here. Returns findings.
+    fn try_routes(&mut self, listening: &BTreeSet<&String>) -> Result<Vec<String>> {
         let cluster = &self.cluster;
         let tried = in_parallel(&mut self.machines, |machine| {
-            let mut routes = Vec::new();
-            for part in machine.parts.clone() {
-                let addresses = fitness::targets(cluster, &part);
-                let found: Vec<Route> = machine.ask(&Request::Reach { addresses: addresses.clone() })?;
-                routes.extend(
-                    addresses.into_iter().zip(found).map(|(address, route)| (part.clone(), address, route)),
-                );
-            }
-            Ok((&machine.name, routes))
+            let addresses: Vec<String> =
+                machine.parts.iter().flat_map(|part| fitness::targets(cluster, part)).collect();
+            let found: Vec<Route> = machine.ask(&Request::Reach { addresses: addresses.clone() })?;
+            Ok((&machine.name, addresses.into_iter().zip(found)))
         });
         let mut findings = Vec::new();
-        let mut sources = BTreeSet::new();
         for (name, routes) in tried.into_iter().collect::<Result<Vec<_>>>()? {
-            for (part, address, Route { source, failure }) in routes {
-                sources.extend(source.filter(|_| matches!(part, Part::Balancer(_))));
+            for (address, Route { failure }) in routes {
                 if let Some(cause) = failure.filter(|_| listening.contains(&address)) {
                     findings.push(format!(
                         "{name}: cannot reach {address} ({cause}): check its name and the firewalls"
@@ -158,7 +149,7 @@ impl Machines {
                 findings.push(format!("this machine cannot reach {} ({cause}): {fix}", node.admin));
             }
         }
-        Ok((findings, sources))
+        Ok(findings)
     }
 
     fn machine_of(&mut self, part: &Part) -> &mut Machine {
@@ -171,7 +162,7 @@ impl Machines {
 
 /// Describes a part by its machine's facts. A node that was installed by hand is taken to have the `wanted` keys.
 fn installed(facts: PartFacts, wanted: Digests) -> Installed {
-    let PartFacts { part, is_running, has_program, state, disk } = facts;
+    let PartFacts { part, is_running, has_program, state, disk, site } = facts;
     let digests = match state {
         State::Unknown => None,
         State::Applied(digests) => Some(digests),
@@ -183,7 +174,7 @@ fn installed(facts: PartFacts, wanted: Digests) -> Installed {
             })
         }
     };
-    Installed { is_running, has_program, digests, disk }
+    Installed { is_running, has_program, digests, disk, site }
 }
 
 impl Platform for Machines {
@@ -203,7 +194,7 @@ impl Platform for Machines {
 
     fn place(&self, part: &Part) -> String {
         match part {
-            Part::Node(id) | Part::Balancer(id) => {
+            Part::Node(id) => {
                 self.cluster.destination_of(self.cluster.node(*id).expect("parts come from the cluster"))
             }
             Part::Treasury(destination) => destination.clone(),
@@ -228,18 +219,15 @@ impl Platform for Machines {
             findings
                 .extend(found.into_iter().chain(clock).map(|finding| format!("{}: {finding}", machine.name)));
         }
-        let (unreached, sources) =
-            self.try_routes(&facts.iter().flat_map(|facts| &facts.listening).collect())?;
-        findings.extend(unreached);
+        findings.extend(self.try_routes(&facts.iter().flat_map(|facts| &facts.listening).collect())?);
         refuse_unfit(&findings)?;
 
-        let networks = sources.iter().map(|address| address.to_string().parse::<Network>());
-        let balancer_addresses =
-            networks.collect::<Result<_, _>>().context(ErrorKind::Other, "a balancer's address")?;
+        let beside_balancers = facts.iter().filter(|facts| facts.has_balancer).flat_map(|facts| &facts.parts);
+        let balancers = beside_balancers.filter_map(|facts| facts.part.node()).collect();
         let parts = facts.into_iter().flat_map(|facts| facts.parts);
         let installed =
             parts.map(|facts| (facts.part.clone(), installed(facts.clone(), wanted[&facts.part]))).collect();
-        Ok(Inspection { installed, balancer_addresses })
+        Ok(Inspection { installed, balancers })
     }
 
     fn restore(&mut self, nodes: &[(NodeId, PathBuf)]) -> Result<()> {
@@ -284,6 +272,10 @@ impl Platform for Machines {
             Some(machine) => machine.ask(&request),
             None => session.ask(&request),
         }
+    }
+
+    fn remove_balancer(&mut self, beside: NodeId) -> Result<()> {
+        self.machine_of(&Part::Node(beside)).ask(&Request::RemoveBalancer)
     }
 
     fn log(&mut self, part: &Part) -> String {

@@ -14,7 +14,6 @@ use ticket::digest::Digest;
 use world::NodeId;
 use world::disk::{Disk, RealDisk};
 
-use crate::balancer;
 use crate::part::{Digests, Part};
 use crate::platform::{Payload, Platform};
 
@@ -31,13 +30,13 @@ pub fn settings_digest(cluster: &Cluster, id: NodeId) -> Digest {
     own.nodes.retain(|node| node.id == id);
     let office = own.nodes.first().and_then(|node| cluster.office_of(node));
     let office_url = cluster.office.as_ref().and_then(|office| office.url.as_ref());
-    let balancers: Vec<_> = cluster.install.iter().flat_map(|install| &install.balancer_addresses).collect();
+    let site = own.nodes.first().and_then(|node| cluster.site_listens_at(node));
     // Nodes verify passkeys by the treasury's address, and never call its port.
     let passkeys = cluster.office.as_ref().and_then(|office| {
         let treasury = cluster.treasury_office()?;
         Some((treasury.url, office.approvals_need_passkey))
     });
-    Digest::of(&encode(&(own.digest(), office, office_url, balancers, passkeys)))
+    Digest::of(&encode(&(own.digest(), office, office_url, site, passkeys)))
 }
 
 impl<'a> Wanted<'a> {
@@ -51,9 +50,8 @@ impl<'a> Wanted<'a> {
     /// Returns every part with its digests.
     pub fn parts(&self, platform: &dyn Platform) -> Result<BTreeMap<Part, Digests>> {
         let nodes = self.cluster.nodes.iter().map(|node| Part::Node(node.id));
-        let balancers = self.cluster.balancers().map(|node| Part::Balancer(node.id));
         let mut parts = BTreeMap::new();
-        for part in nodes.chain(balancers).chain(platform.treasuries()) {
+        for part in nodes.chain(platform.treasuries()) {
             let digests = self.digests(&part, &platform.definition(&part))?;
             parts.insert(part, digests);
         }
@@ -64,7 +62,6 @@ impl<'a> Wanted<'a> {
     pub fn payload(&self, part: &Part, platform: &dyn Platform) -> Result<Payload> {
         let bundle = match part {
             Part::Node(id) => self.dir.node_bundle(&self.cluster, self.cluster.node(*id)?)?,
-            Part::Balancer(_) => balancer::bundle(&self.cluster)?,
             Part::Treasury(_) => {
                 let missing = "install.treasury: a treasury needs a backup store: run `hongbao backup init`";
                 self.dir.treasury_bundle()?.context(ErrorKind::Invalid, missing)?
@@ -82,16 +79,6 @@ impl<'a> Wanted<'a> {
                     settings: settings_digest(&self.cluster, *id),
                     keys: digest_of(definition, sources.iter().filter(|file| !file.starts_with(&tls))),
                     files: digest_of(&self.text, &sources),
-                }
-            }
-            Part::Balancer(_) => {
-                let files: Vec<Digest> =
-                    balancer::bundle(&self.cluster)?.files().map(|(_, file)| Digest::of(file)).collect();
-                let settings = Digest::of(balancer::RUN_SCRIPT.as_bytes());
-                Digests {
-                    settings,
-                    keys: Digest::of(definition.as_bytes()),
-                    files: Digest::of(&encode(&files)),
                 }
             }
             // Its restart costs nobody a call.
@@ -121,7 +108,7 @@ mod tests {
 
     const OFFICE: &str = "treasury_url = 'https://finance.example:7009'";
 
-    /// Returns whether a node and the treasury restart, when `[office]` changes from `before` to `after` and these
+    /// Returns whether a node and the treasury restart, when the end of `cluster.toml` changes from `before` to `after` and these
     /// files are written.
     fn restarts(before: &str, after: &str, files: &[&str]) -> [bool; 2] {
         let folder = tempfile::tempdir().expect("tempdir");
@@ -151,6 +138,15 @@ mod tests {
         assert_eq!(restarts("", OFFICE, &[]), [true, true]);
         assert_eq!(restarts(OFFICE, &OFFICE.replace("finance", "vault"), &[]), [true, true]);
         assert_eq!(restarts(OFFICE, &format!("{OFFICE}\napprovals_need_passkey = true"), &[]), [true, true]);
+    }
+
+    #[test]
+    fn only_the_port_of_the_site_restarts_a_node() {
+        let site = "[site]\nshared = ['gala.example']";
+        assert_eq!(restarts("", site, &[]), [true, true]);
+        assert_eq!(restarts(site, &format!("{site}\nport = 8443"), &[]), [true, true]);
+        assert_eq!(restarts(site, &format!("{site}\nnodes.a1 = 'a1.example'"), &[]), [false, true]);
+        assert_eq!(restarts(site, site, &["tls/site.crt", "tls/site.key"]), [false, false]);
     }
 
     #[test]

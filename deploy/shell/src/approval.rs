@@ -6,6 +6,7 @@
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{OpError, Result};
 use admin::older::{self, APPROVE_HINT};
@@ -42,13 +43,19 @@ pub async fn wait_or_fail(connected: &Connected, error: OpError) -> Result<()> {
         eprintln!("hongbao: {}", printable(line));
     }
     let short = id.get(..SHOWN_DIGITS).unwrap_or(id);
-    let office = connected.cluster.office_urls().first().map(|url| format!(", or to open {url}"));
+    let office = page_of_request(&connected.cluster, id).map(|url| format!(", or to open {url}"));
     eprintln!("hongbao: {APPROVE_HINT}{short}`{}", office.unwrap_or_default());
     eprintln!("hongbao: waiting for the approval; after Ctrl-C, the request stays");
     let approver = Box::pin(approvals::wait(connected, id)).await?;
     eprintln!("hongbao: {} has approved it", printable(&approver));
     IS_REPEATING.store(true, Ordering::Relaxed);
     Ok(())
+}
+
+/// Returns the address at which a treasurer approves a request. Passkeys work only at the treasury's office.
+fn page_of_request(cluster: &Cluster, id: &str) -> Option<String> {
+    let at_treasury = cluster.treasury_office().map(|office| format!("{}#requests/{id}", office.url));
+    at_treasury.or_else(|| cluster.office_urls().into_iter().next())
 }
 
 /// Runs `work`, and again after each approval that it asks for.
@@ -61,5 +68,27 @@ pub async fn obtain<T, F: Future<Output = Result<T>>>(
             Ok(outcome) => return Ok(outcome),
             Err(error) => wait_or_fail(connected, error).await?,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_second_treasurer_is_sent_to_the_treasurys_office_if_there_is_one() {
+        let page = |treasury_url: Option<&str>| {
+            let office =
+                json!({ "ports": {}, "url": "https://office.example", "treasury_url": treasury_url });
+            let cluster = json!({
+                "name": "gala", "session_public_key": "", "node": [], "office": office,
+                "backup": { "url": "file:///mnt/gala" },
+            });
+            page_of_request(&serde_json::from_value(cluster).expect("a cluster"), "5f2a").expect("an office")
+        };
+        assert_eq!(page(Some("https://vault.example:7009")), "https://vault.example:7009/#requests/5f2a");
+        assert_eq!(page(None), "https://office.example/");
     }
 }

@@ -14,7 +14,7 @@
 //!           a1.crt  a1.key                  a1's own
 //!           edge.crt  edge.key              optional; for nodes that users call
 //!           office.crt  office.key      optional; for nodes that serve the office
-//!           site.crt  site.key              optional; for the balancers
+//!           site.crt  site.key              optional; for nodes that serve phones
 //!           treasury.crt  treasury.key      for the treasury
 //!           treasury-office.crt  .key       for the treasury alone, if it serves the office
 //!           person.crt  person.key          stay here: they are the operator's
@@ -31,6 +31,7 @@
 //! or not at all, and only their owner can read them.
 
 mod bundle;
+mod key_pair;
 pub mod ports;
 mod restored;
 mod treasury_office;
@@ -41,7 +42,7 @@ use std::path::{Path, PathBuf};
 
 use admin::cluster::placement::spread;
 use admin::config::{
-    Cluster, FirstStart, Install, Kv, Listeners, Node, Office, PERSON, Queue, TREASURY, all_roles,
+    Cluster, FirstStart, Install, Kv, Listeners, Node, Office, PERSON, Queue, Site, TREASURY, all_roles,
 };
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::{self, Authority, PersonRole, Subject};
@@ -52,8 +53,8 @@ use world::disk::{Disk, RealDisk};
 use world::{NodeId, rng, wrap};
 
 pub use self::bundle::{NODE_USER, TREASURY_USER};
+pub use self::key_pair::KeyPair;
 use self::ports::Ports;
-pub use self::treasury_office::KeyPair;
 use crate::bundle::CLUSTER_FILE;
 
 pub const SECRETS: &str = "secrets";
@@ -93,6 +94,7 @@ pub struct Shape {
     pub queue: Queue,
     /// True if every node with the role voter gets a share of the groups.
     pub spreads: bool,
+    pub site: Option<Site>,
     pub office: Option<Office>,
     pub install: Option<Install>,
     pub first_start: Option<FirstStart>,
@@ -105,6 +107,7 @@ impl From<Vec<Node>> for Shape {
             kv: Kv::default(),
             queue: Queue::default(),
             spreads: false,
+            site: None,
             office: None,
             install: None,
             first_start: None,
@@ -341,7 +344,7 @@ fn describe(
     let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
     let session = key()?;
     let resource = key()?;
-    let Shape { nodes, kv, queue, spreads, office, install, first_start } = shape;
+    let Shape { nodes, kv, queue, spreads, site, office, install, first_start } = shape;
     let mut cluster = Cluster {
         name: name.to_owned(),
         id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
@@ -359,6 +362,7 @@ fn describe(
         office,
         backup: None,
         install,
+        site,
         first_start,
         nodes,
         skipped: Vec::new(),

@@ -16,7 +16,8 @@ pub const HELP: &str = "   0  Success
    8  Verification failed
   10  The cluster is unhealthy
   11  An invariant is broken
-  12  The outcome is unknown; the message says how to find out";
+  12  The outcome is unknown; the message says how to find out
+  13  The simulator failed; the run says nothing about the invariants";
 
 /// Returns the exit code for a kind of error.
 pub fn code(kind: ErrorKind) -> ExitCode {

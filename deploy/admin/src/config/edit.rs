@@ -1,4 +1,4 @@
-//! Changes the nodes and the balancers in the text of `cluster.toml`, and keeps its comments and its order.
+//! Changes the nodes and their addresses in the text of `cluster.toml`, and keeps its comments and its order.
 //!
 //! Invariant: an edited text is returned only if it parses to the old cluster with exactly that change.
 
@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
-use toml_edit::{Array, DocumentMut};
+use toml_edit::{DocumentMut, InlineTable, Item, TableLike};
 use world::NodeId;
-use world::net::Network;
 
-use super::{Cluster, GroupList, Node};
+use super::{Cluster, GroupList, Node, SiteAddress};
 use crate::error::{Context, ErrorKind, OpError, Result};
 
 #[derive(Serialize)]
@@ -23,7 +22,7 @@ pub fn with_node(text: &str, node: &Node) -> Result<String> {
     let table =
         toml::to_string(&Tables { node: [node] }).context(ErrorKind::Invalid, "describing the node")?;
     let edited = format!("{}\n\n{table}", text.trim_end());
-    checked(text, edited, |nodes| nodes.push(node.clone()))
+    fit_for_phones(checked(text, edited, |nodes| nodes.push(node.clone()))?)
 }
 
 /// The places of the office's ports in a text.
@@ -67,7 +66,7 @@ pub fn with_office_port(text: &str, id: NodeId, port: u16) -> Result<String> {
     Err(OpError::new(ErrorKind::Invalid, message))
 }
 
-/// Returns the text without the table of a node. `Invalid` if the nodes are not written as tables.
+/// Returns the text without the table and the address of a node. `Invalid` if the nodes are not written as tables.
 pub fn without_node(text: &str, id: NodeId) -> Result<String> {
     let mut edited = String::new();
     for section in sections(text) {
@@ -82,7 +81,8 @@ pub fn without_node(text: &str, id: NodeId) -> Result<String> {
         }
     }
     let edited = format!("{}\n", edited.trim_end());
-    checked(text, edited, |nodes| nodes.retain(|node| node.id != id))
+    let edited = checked(text, edited, |nodes| nodes.retain(|node| node.id != id))?;
+    without_key(&edited, &["site", "nodes"], &id.to_string())
 }
 
 /// The places of the nodes' lists of groups in a text.
@@ -115,14 +115,37 @@ pub fn with_groups(text: &str, groups_of: impl Fn(NodeId) -> GroupList) -> Resul
     })
 }
 
-/// Returns the text in which `[install]`, which must exist, lists these addresses of the balancers.
-pub fn with_balancer_addresses(text: &str, addresses: &[Network]) -> Result<String> {
+/// Returns the text without `install.balancer_addresses`.
+pub fn without_balancer_addresses(text: &str) -> Result<String> {
+    without_key(text, &["install"], "balancer_addresses")
+}
+
+fn without_key(text: &str, tables: &[&str], key: &str) -> Result<String> {
     let mut document: DocumentMut = text.parse().context(ErrorKind::Invalid, "reading cluster.toml")?;
-    let install = document.get_mut("install").and_then(|table| table.as_table_like_mut());
-    let install = install.context(ErrorKind::Invalid, "cluster.toml has no [install]")?;
-    let listed: Array = addresses.iter().copied().map(String::from).collect();
-    install.insert("balancer_addresses", toml_edit::value(listed));
-    Ok(document.to_string())
+    let mut table: Option<&mut dyn TableLike> = Some(document.as_table_mut());
+    for name in tables {
+        table = table.and_then(|outer| outer.get_mut(name)?.as_table_like_mut());
+    }
+    let is_removed = table.and_then(|table| table.remove(key)).is_some();
+    Ok(if is_removed { document.to_string() } else { text.to_owned() })
+}
+
+/// Returns the text in which phones call a node at this address. `Invalid` if they could not.
+pub fn with_site_address(text: &str, id: NodeId, address: &SiteAddress) -> Result<String> {
+    let mut document: DocumentMut = text.parse().context(ErrorKind::Invalid, "reading cluster.toml")?;
+    let missing = "cluster.toml has no [site]: add that table, with the addresses that phones call today";
+    let site =
+        document.get_mut("site").and_then(Item::as_table_like_mut).context(ErrorKind::Invalid, missing)?;
+    let nodes = site.entry("nodes").or_insert(toml_edit::value(InlineTable::new())).as_table_like_mut();
+    let nodes = nodes.context(ErrorKind::Invalid, "site.nodes in cluster.toml is no table")?;
+    nodes.insert(&id.to_string(), toml_edit::value(address.to_string()));
+    fit_for_phones(document.to_string())
+}
+
+fn fit_for_phones(text: String) -> Result<String> {
+    let cluster: Cluster = toml::from_str(&text).context(ErrorKind::Invalid, "reading cluster.toml")?;
+    cluster.check_site().map_err(|problem| OpError::new(ErrorKind::Invalid, problem))?;
+    Ok(text)
 }
 
 /// Splits a text before each header of a table. A node's own subtables stay with it.
@@ -194,6 +217,27 @@ mod tests {
         ] {
             assert_eq!(with_office_port(&(text() + before), id, 8_444).expect(before), text() + after);
             with_office_port(&(text() + before), id, 7_000).expect_err("its peers have that port");
+        }
+    }
+
+    #[test]
+    fn the_address_of_a_node_comes_and_goes_with_it() {
+        let node = described("a2", "a2");
+        for table in [
+            "[site]\n",
+            "[site]\nnodes = { a1 = 'a1.org' }\n",
+            "[site.nodes]\na1 = 'a1.org'\n",
+            "[site]\nnodes.a1 = 'a1.org'\n",
+        ] {
+            let own = |text: &str| {
+                toml::from_str::<Cluster>(text).expect(table).site.expect(table).nodes.remove(&node.id)
+            };
+            let address: SiteAddress = "a2.org".parse().expect("an address");
+            let added =
+                with_site_address(&with_node(&(text() + table), &node).expect(table), node.id, &address)
+                    .expect(table);
+            assert_eq!(own(&added), Some(address));
+            assert_eq!(own(&without_node(&added, node.id).expect(table)), None);
         }
     }
 

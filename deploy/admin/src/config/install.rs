@@ -1,6 +1,6 @@
-//! The table `[install]`: where `hongbao cluster apply` puts the nodes, the balancers and the treasury.
+//! The table `[install]`: where `hongbao cluster apply` puts the nodes and the treasury.
 //!
-//! Invariant: nodes read only `balancer_addresses`. Nothing in the table has to be equal on all machines.
+//! Invariant: nodes read only the keys about balancers. Nothing in the table has to be equal on all machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,6 @@ use world::{NodeId, ZoneId};
 
 use super::{Cluster, Node};
 
-/// File name, without extension, of the certificate and key that the balancers show to phones.
-pub const SITE: &str = "site";
 /// Format of the files in which `cluster apply` records its work, in the cluster's directory and on the machines.
 pub const INSTALLATION_FORMAT: u32 = 1;
 /// Kubernetes allows 63 characters, and the treasury's namespace adds 9.
@@ -23,10 +21,10 @@ pub struct Install {
     /// Finance's machines, as `ssh` names them. Each runs a treasury.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub treasury: Vec<String>,
-    /// The nodes beside which a balancer runs.
+    /// The nodes beside which version 0.4.0 ran a balancer. Phones call their machines, as if `[site]` listed them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub balancers: BTreeSet<NodeId>,
-    /// The addresses from which those balancers call the nodes. `cluster apply` writes them.
+    /// The addresses from which those balancers call the nodes. `cluster apply` deletes them with the balancers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub balancer_addresses: Vec<Network>,
     /// The user as whom `ssh` logs in to nodes; that of its own configuration by default.
@@ -108,7 +106,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the nodes beside which a balancer runs. A node that was removed may stay listed.
+    /// Returns the nodes that `install.balancers` lists. A node that was removed may stay listed.
     pub fn balancers(&self) -> impl Iterator<Item = &Node> {
         let is_listed =
             |node: &&Node| self.install.as_ref().is_some_and(|it| it.balancers.contains(&node.id));

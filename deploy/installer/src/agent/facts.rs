@@ -5,7 +5,7 @@
 //! Not here: what makes a machine fit (`ssh/fitness.rs`).
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::thread;
@@ -22,13 +22,15 @@ use world::NodeId;
 use world::disk::{Disk, RealDisk};
 use world::net::{Net, TcpNet};
 
+use super::balancer;
 use super::layout::Layout;
 use super::protocol::{Facts, Listener, PartFacts, Route, State};
-use super::system::{has_program, property, run};
-use crate::part::Part;
+use super::system::{property, run};
+use crate::part::{Part, SiteCertificate};
 
 const NODES_HOME: &str = "/var/lib/hongbao";
-const PACKAGE_MANAGERS: [&str; 3] = ["apt-get", "dnf", "yum"];
+const SITE_CHAIN: &str = "tls/site.crt";
+const SITE_KEY: &str = "tls/site.key";
 const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
 const ROUTES_AT_ONCE: usize = 64;
 /// The bits of a mode by which a folder's group can use it.
@@ -69,7 +71,7 @@ pub fn gather(
         has_systemd: Path::new("/run/systemd/system").exists(),
         open_files_max: open_files_max(),
         free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
-        can_run_balancer: has_program("nginx") || PACKAGE_MANAGERS.into_iter().any(has_program),
+        has_balancer: balancer::is_installed(),
         shares_store: store.is_some_and(is_shared),
         has_node_identity: Path::new(OF_NODE).exists(),
         nodes_with_data: names.iter().filter_map(|name| name.parse().ok()).filter(has_data).collect(),
@@ -80,8 +82,12 @@ pub fn gather(
         // A unit that keeps restarting takes its ports again and again.
         let is_stopped =
             !matches!(&*property(&layout.unit, "ActiveState"), "active" | "activating" | "deactivating");
-        for Listener { advertised, local, .. } in listeners.iter().filter(|listener| listener.part == *part) {
-            match is_stopped.then(|| ports.hold(local)) {
+        let serves_phones = !is_stopped && layout.home.join(SITE_KEY).exists();
+        for listener in listeners.iter().filter(|listener| listener.part == *part) {
+            let Listener { advertised, local, is_for_phones, .. } = listener;
+            let must_be_free =
+                if *is_for_phones { !serves_phones && !facts.has_balancer } else { is_stopped };
+            match must_be_free.then(|| ports.hold(local)) {
                 Some(Err(error)) => facts.unbound.push((local.clone(), error.to_string())),
                 None if route(local).failure.is_some() => {}
                 _ => facts.listening.push(advertised.clone()),
@@ -105,8 +111,12 @@ fn part_facts(part: &Part, layout: &Layout) -> Result<PartFacts> {
     Ok(PartFacts {
         part: part.clone(),
         is_running: property(&layout.unit, "ActiveState") == "active",
-        has_program: matches!(part, Part::Balancer(_)) || runs_own(),
+        has_program: runs_own(),
         state,
+        site: RealDisk
+            .read(&layout.home.join(SITE_CHAIN))
+            .ok()
+            .and_then(|it| SiteCertificate::installed(&it)),
         disk: disk.transpose().context(ErrorKind::Unverified, part)?.flatten(),
     })
 }
@@ -139,9 +149,9 @@ pub fn routes(addresses: &[String]) -> Vec<Route> {
 fn route(address: &str) -> Route {
     let mut targets: Vec<SocketAddr> = match address.to_socket_addrs() {
         Ok(targets) => targets.collect(),
-        Err(error) => return Route { source: None, failure: Some(error.to_string()) },
+        Err(error) => return Route { failure: Some(error.to_string()) },
     };
-    // IPv4 first, as the balancer's probe chooses.
+    // IPv4 first, because many machines have no route for IPv6.
     targets.sort();
     let mut failure = Some("the name has no address".to_owned());
     for target in &targets {
@@ -150,14 +160,5 @@ fn route(address: &str) -> Route {
             break;
         }
     }
-    Route { source: targets.first().and_then(source_towards), failure }
-}
-
-/// Asks the kernel which address it would call from. It sends nothing.
-fn source_towards(target: &SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr =
-        if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(target).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    Route { failure }
 }

@@ -13,25 +13,19 @@ use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk, is_absent};
 use world::{Clock, wrap};
 
-use super::layout::{BALANCER_SCRIPT, Layout, PROGRAM};
+use super::layout::{Layout, PROGRAM};
 use super::protocol::Installation;
 use super::system::{self, User, run};
-use crate::balancer;
 use crate::part::Part;
 use crate::platform::Restart;
-
-const BALANCER_BUNDLE: &str = "bundle.tar";
-const INSTALL_NGINX: &str = include_str!("install-nginx.sh");
 
 pub fn install(installation: &Installation, archive: &[u8]) -> Result<()> {
     let Installation { part, digests, restart, .. } = installation;
     let layout = Layout::of(part);
     let user = User::prepare(&layout)?;
+    // Before the files: an earlier version may be unable to start on the new cluster.toml.
     install_programs(installation, &layout)?;
-    let bundle = match part {
-        Part::Balancer(_) => Bundle::of(vec![(BALANCER_BUNDLE.into(), archive.to_vec())]),
-        Part::Node(_) | Part::Treasury(_) => wrapped(Bundle::from_tar(archive)?, part, &layout, &user)?,
-    };
+    let bundle = wrapped(Bundle::from_tar(archive)?, part, &layout, &user)?;
     let files: Vec<PathBuf> = bundle.files().map(|(path, _)| path.to_owned()).collect();
     let former = layout.mark().unwrap_or_default().files;
     if *restart == Restart::Yes {
@@ -49,14 +43,9 @@ pub fn install(installation: &Installation, archive: &[u8]) -> Result<()> {
     layout.write_mark(Some(*digests), &files)
 }
 
-fn install_programs(Installation { part, unit, store, .. }: &Installation, layout: &Layout) -> Result<()> {
+fn install_programs(Installation { unit, store, .. }: &Installation, layout: &Layout) -> Result<()> {
     let program = fs::read("/proc/self/exe").context(ErrorKind::Other, "reading the program")?;
     system::publish(Path::new(PROGRAM), &program, 0o755)?;
-    if let Part::Balancer(_) = part {
-        run("sh", &["-c", INSTALL_NGINX])
-            .map_err(|error| error.prefixed("installing nginx, curl and tar"))?;
-        system::publish(Path::new(BALANCER_SCRIPT), balancer::RUN_SCRIPT.as_bytes(), 0o755)?;
-    }
     if let Some(group) = store.as_ref().and_then(|store| fs::metadata(store).ok()).map(|folder| folder.gid())
     {
         run("usermod", &["--append", "--groups", &group.to_string(), layout.user])?;
@@ -81,7 +70,7 @@ fn wrapped(mut bundle: Bundle, part: &Part, layout: &Layout, user: &User) -> Res
     Ok(bundle)
 }
 
-fn remove_files<'f>(home: &Path, files: impl IntoIterator<Item = &'f PathBuf>) -> Result<()> {
+pub fn remove_files<'f>(home: &Path, files: impl IntoIterator<Item = &'f PathBuf>) -> Result<()> {
     for file in files.into_iter().map(|file| home.join(file)) {
         match RealDisk.remove(&file) {
             Err(error) if is_absent(&error) => {}

@@ -18,9 +18,7 @@ use world::disk::{Disk, RealDisk, is_absent};
 use crate::part::{Digests, Part};
 
 pub const PROGRAM: &str = "/usr/local/bin/hongbao";
-pub const BALANCER_SCRIPT: &str = "/usr/local/lib/hongbao/run-balancer.sh";
 const PACKAGED_PROGRAM: &str = "/usr/bin/hongbao";
-const BALANCER_USER: &str = "hongbao-balancer";
 const UNITS: &str = "/usr/local/lib/systemd/system";
 const MARKS: &str = "/var/lib/hongbao-apply";
 
@@ -47,7 +45,6 @@ pub struct Mark {
 pub fn unit_text(part: &Part, store: Option<&Path>) -> String {
     let text = match part {
         Part::Node(_) => include_str!("../../../debian/hongbao@.service"),
-        Part::Balancer(_) => include_str!("../../../nginx/hongbao-balancer.service"),
         Part::Treasury(_) => include_str!("../../../debian/hongbao-treasury.service"),
     };
     let mut text = text.replace(PACKAGED_PROGRAM, PROGRAM);
@@ -62,7 +59,6 @@ impl Layout {
     pub fn of(part: &Part) -> Layout {
         let (user, instance) = match part {
             Part::Node(id) => (NODE_USER, Some(id)),
-            Part::Balancer(_) => (BALANCER_USER, None),
             Part::Treasury(_) => (TREASURY_USER, None),
         };
         let template = if instance.is_some() { "@" } else { "" };

@@ -5,13 +5,12 @@
 //! ```
 //! Both ends are the same program, so nothing here is a format that must last.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use world::NodeId;
 
-use crate::part::{Digests, Part};
+use crate::part::{Digests, Part, SiteCertificate};
 use crate::platform::Restart;
 
 /// The start of every line that the agent or its start script writes. A login may write others.
@@ -45,6 +44,7 @@ pub enum Request {
     Uninstall {
         part: Part,
     },
+    RemoveBalancer,
     /// The answer is a text.
     Log {
         part: Part,
@@ -68,6 +68,8 @@ pub struct Listener {
     /// The address that others call.
     pub advertised: String,
     pub local: String,
+    /// True for the port that phones call.
+    pub is_for_phones: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -77,8 +79,8 @@ pub struct Facts {
     pub open_files_max: u64,
     /// Free bytes for a node's data.
     pub free_bytes: u64,
-    /// True if nginx is there, or a package manager that has it.
-    pub can_run_balancer: bool,
+    /// True if the balancer of version 0.4.0 is installed.
+    pub has_balancer: bool,
     /// True if the store's directory is there, and its group can write to it.
     pub shares_store: bool,
     pub has_node_identity: bool,
@@ -98,6 +100,7 @@ pub struct PartFacts {
     pub has_program: bool,
     pub state: State,
     pub disk: Option<String>,
+    pub site: Option<SiteCertificate>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -110,7 +113,5 @@ pub enum State {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Route {
-    /// This machine's address, as the other one sees it.
-    pub source: Option<IpAddr>,
     pub failure: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The agent's calls to the machine's own programs: systemd, users and packages.
+//! The agent's calls to the machine's own programs: systemd, and those that manage users.
 //!
 //! Invariant: root writes nothing into a service's folder, where that service could have put links.
 
@@ -28,10 +28,6 @@ pub fn run(program: &str, arguments: &[&str]) -> Result<String> {
         return Err(OpError::new(ErrorKind::Other, format!("{program} has failed: {}", errors.trim())));
     }
     Ok(String::from_utf8_lossy(&ran.stdout).trim().to_owned())
-}
-
-pub fn has_program(name: &str) -> bool {
-    run("sh", &["-c", r#"command -v "$0""#, name]).is_ok()
 }
 
 /// Returns one property of a unit; empty if systemd does not answer.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use admin::api::DrainRequest;
 use admin::cluster::nodes::{self, NodeStep};
 use admin::cluster::{membership, zone};
-use admin::config::Node;
+use admin::config::{Node, edit};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use world::blocking::off_the_scheduler;
 use world::disk::{Disk, RealDisk};
@@ -23,6 +23,7 @@ use crate::plan::Step;
 use crate::platform::{Payload, Restart};
 use crate::record::Stage;
 use crate::retire;
+use crate::wanted::Wanted;
 
 /// Time for copying all groups to a new disk. The copy goes on after it.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(1_800);
@@ -36,10 +37,6 @@ impl Apply<'_> {
         let dir = self.wanted.dir;
         match step {
             Step::Issue { holders } => self.issue(holders),
-            Step::ListBalancers { .. } => {
-                let written = RealDisk.publish(&dir.cluster_file(), self.wanted.text.as_bytes());
-                written.context(ErrorKind::Other, dir.cluster_file().display())
-            }
             Step::Restore { nodes } => self.restore(nodes),
             Step::Add { node } => {
                 let addition = addition(&self.wanted.cluster, *node)?;
@@ -58,9 +55,11 @@ impl Apply<'_> {
             Step::Remove { node } => self.remove(*node).await,
             Step::Restart { zone, nodes, .. } => self.restart(*zone, nodes).await,
             Step::Undrain { zone } => self.undrain(*zone).await,
+            Step::RemoveBalancer { node } => self.remove_balancer(*node).await,
+            Step::ForgetBalancers => self.forget_balancers(),
             Step::Run { part, .. } => {
                 self.install(std::slice::from_ref(part), Restart::Yes)?;
-                if matches!(part, Part::Treasury(_)) { self.await_treasury(part).await } else { Ok(()) }
+                self.await_treasury(part).await
             }
             Step::Uninstall { part } => self.uninstall(part),
         }
@@ -172,6 +171,34 @@ impl Apply<'_> {
         zone::drain(&self.connected, zone, &request).await?;
         self.record.drained = None;
         self.record.save(self.wanted.dir)
+    }
+
+    /// Hands one machine's port from its balancer to its node, while every other way for phones is open.
+    async fn remove_balancer(&mut self, beside: NodeId) -> Result<()> {
+        let cluster = &self.wanted.cluster;
+        let nodes: Vec<NodeId> =
+            cluster.nodes.iter().filter(|node| node.has_users()).map(|node| node.id).collect();
+        self.await_nodes(&nodes, Goal::Serves).await?;
+        off_the_scheduler(|| self.platform.remove_balancer(beside))?;
+        self.balancers.remove(&beside);
+        self.await_nodes(&nodes, Goal::Serves).await
+    }
+
+    fn forget_balancers(&mut self) -> Result<()> {
+        let dir = self.wanted.dir;
+        let file = dir.cluster_file();
+        // A person may have edited the file since the plan was made. Only the next plan may install that.
+        if Wanted::load(dir)?.text != self.wanted.text {
+            return Err(OpError::new(
+                ErrorKind::Conflict,
+                format!("{} was edited meanwhile", file.display()),
+            ));
+        }
+        let text = edit::without_balancer_addresses(&self.wanted.text)?;
+        RealDisk.publish(&file, text.as_bytes()).context(ErrorKind::Other, file.display())?;
+        self.wanted = Wanted::load(dir)?;
+        let nodes: Vec<Part> = self.wanted.cluster.nodes.iter().map(|node| Part::Node(node.id)).collect();
+        self.install(&nodes, Restart::No)
     }
 
     fn uninstall(&mut self, part: &Part) -> Result<()> {

@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::api::program::Program;
 use admin::cluster::nodes::{NODES_PATH, NodesReport};
-use admin::config::{Node, edit};
+use admin::config::Node;
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::Result;
 use world::blocking::off_the_scheduler;
 use world::clock::SystemClock;
-use world::net::Network;
 use world::{Clock, NodeId};
 
 use crate::certificates::{self, Holder};
@@ -21,18 +20,17 @@ use crate::platform::{Inspection, Platform};
 use crate::record::{Record, Stage};
 use crate::wanted::Wanted;
 
-/// Looks at the machines and the nodes. It gives `wanted` the balancers' addresses that it finds.
+/// Looks at the machines and the nodes.
 pub(super) async fn survey(
-    wanted: &mut Wanted<'_>,
+    wanted: &Wanted<'_>,
     platform: &mut dyn Platform,
     connected: &Connected,
     program: &Program,
 ) -> Result<Situation> {
     let dir = wanted.dir;
     let parts = wanted.parts(platform)?;
-    let Inspection { installed, balancer_addresses } =
+    let Inspection { installed, balancers } =
         off_the_scheduler(|| platform.inspect(&wanted.cluster, &parts))?;
-    let new_addresses = list_balancers(wanted, balancer_addresses)?;
     let cluster = &wanted.cluster;
 
     // The nodes of a cluster that was restored since have the same certificates.
@@ -52,10 +50,14 @@ pub(super) async fn survey(
     if record.stage == Stage::Unknown && restored.is_empty() && has_backups(connected).await? {
         record.stage = Stage::Running;
     }
+    // On Kubernetes, the balancers' service leads to every access node.
+    let is_moving = !balancers.is_empty() && cluster.kubernetes().is_none();
+    let unfound = if is_moving { Box::pin(admin::doctor::unfound_nodes(cluster)).await } else { Vec::new() };
+    let unfound = unfound.into_iter().map(|unfound| (unfound.node, unfound.to_string())).collect();
     Ok(Situation {
         cluster: cluster.clone(),
         program: program.clone(),
-        wanted: wanted.parts(platform)?,
+        wanted: parts,
         installed,
         reports,
         lists,
@@ -63,23 +65,13 @@ pub(super) async fn survey(
         outdated: certificates::outdated(dir, cluster, SystemClock::new().now()),
         has_own_authority: certificates::has_own_authority(dir),
         restored,
-        new_addresses,
+        balancers,
+        unfound,
     })
 }
 
 fn answered<T>(answers: Vec<(NodeId, Result<T>)>) -> BTreeMap<NodeId, T> {
     answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?))).collect()
-}
-
-/// Puts these addresses into the description in memory. Returns them if it had others.
-fn list_balancers(wanted: &mut Wanted<'_>, addresses: Vec<Network>) -> Result<Option<Vec<Network>>> {
-    let Some(install) = wanted.cluster.install.as_mut().filter(|it| it.balancer_addresses != addresses)
-    else {
-        return Ok(None);
-    };
-    install.balancer_addresses.clone_from(&addresses);
-    wanted.text = edit::with_balancer_addresses(&wanted.text, &addresses)?;
-    Ok(Some(addresses))
 }
 
 /// Returns true if the cluster's store has a snapshot. An empty cluster in its place would push that out.

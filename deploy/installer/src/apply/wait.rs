@@ -2,7 +2,7 @@
 //!
 //! Invariant: a wait that fails shows the log of the part that it waited for.
 
-use admin::api::NodeReport;
+use admin::api::{NodeReport, UserPorts};
 use admin::cluster::readiness;
 use admin::config::Node;
 use admin::error::{ErrorKind, OpError, Result, WaitReason};
@@ -53,7 +53,17 @@ impl Apply<'_> {
                 (!has_it).then(|| "it has not taken up its new certificate".to_owned())
             }
             Goal::Ready => unready,
-            Goal::Serves => unready.or_else(waits),
+            Goal::Serves => unready.or_else(waits).or_else(|| self.blocked_port(own)),
+        }
+    }
+
+    /// Describes a port for phones that a node cannot take, unless a balancer serves them there.
+    fn blocked_port(&self, report: &NodeReport) -> Option<String> {
+        match &report.user_ports {
+            Some(UserPorts::Blocked { address, error }) if !self.balancers.contains(&report.node) => {
+                Some(format!("it cannot serve phones at {address}: {error}"))
+            }
+            _ => None,
         }
     }
 

@@ -13,9 +13,9 @@ const CHART: [(&str, &str); 7] = [
     ("Chart.yaml", include_str!("../../../chart/Chart.yaml")),
     ("values.yaml", include_str!("../../../chart/values.yaml")),
     ("templates/_pod.tpl", include_str!("../../../chart/templates/_pod.tpl")),
-    ("templates/balancers.yaml", include_str!("../../../chart/templates/balancers.yaml")),
     ("templates/network.yaml", include_str!("../../../chart/templates/network.yaml")),
     ("templates/nodes.yaml", include_str!("../../../chart/templates/nodes.yaml")),
+    ("templates/site.yaml", include_str!("../../../chart/templates/site.yaml")),
     ("templates/treasury.yaml", include_str!("../../../chart/templates/treasury.yaml")),
 ];
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::api::UserPorts;
 use admin::api::program::Program;
 use admin::config::Node;
 use admin::error::{ErrorKind, OpError, Result, WaitReason};
@@ -11,6 +12,7 @@ use world::{NodeId, ZoneId};
 
 use super::situation::Situation;
 use crate::part::listed;
+use crate::site::check_listed;
 
 fn refuse(message: String) -> Result<()> {
     Err(OpError::new(ErrorKind::Refused, format!("{message}\nNothing was changed.")))
@@ -20,7 +22,41 @@ fn refuse(message: String) -> Result<()> {
 pub(super) fn check(situation: &Situation) -> Result<()> {
     check_disks(situation)?;
     check_fixed_settings(situation)?;
+    check_ways_for_phones(situation)?;
     check_versions(situation)
+}
+
+/// Refuses to remove the balancers of version 0.4.0 while phones would miss a node without them.
+fn check_ways_for_phones(situation: &Situation) -> Result<()> {
+    let cluster = &situation.cluster;
+    if situation.balancers.is_empty() {
+        return Ok(());
+    }
+    let moving =
+        format!("the nodes are to take the place of the balancers beside {}", listed(&situation.balancers));
+    let listeners = &cluster.listeners;
+    let has_own_proxy =
+        cluster.site.is_some() || !listeners.proxies.is_empty() || !listeners.tcp_proxies.is_empty();
+    if !cluster.serves_site() && !has_own_proxy {
+        return refuse(format!(
+            "{moving}, and cluster.toml names no way for phones: list their addresses under [site], or write \
+             proxied = true there if you run a proxy of your own"
+        ));
+    }
+    if let Some(Err(unlisted)) = cluster.site.as_ref().map(|site| check_listed(site, &cluster.nodes)) {
+        return refuse(format!("{moving}, but {unlisted}"));
+    }
+    // A node whose port is open has passed this guard in an earlier run.
+    let has_moved = |node: &NodeId| {
+        situation.reports.get(node).is_some_and(|report| report.user_ports == Some(UserPorts::Open))
+    };
+    let is_missed = |node: &NodeId| !situation.balancers.contains(node) && !has_moved(node);
+    let missed = situation.unfound.iter().filter(|(node, _)| is_missed(node));
+    let lines: String = missed.map(|(_, cause)| format!("\n{cause}")).collect();
+    if lines.is_empty() {
+        return Ok(());
+    }
+    refuse(format!("{moving}, so phones must find every access node by themselves:{lines}"))
 }
 
 fn check_disks(situation: &Situation) -> Result<()> {

@@ -8,7 +8,6 @@ use admin::cluster::health::{self, Layout};
 use admin::cluster::nodes::{NodesReport, settings, without_paths};
 use admin::config::{Cluster, Node};
 use admin::error::WaitReason;
-use world::net::Network;
 use world::{NodeId, ZoneId};
 
 use super::step::Cause;
@@ -33,8 +32,10 @@ pub(crate) struct Situation {
     pub has_own_authority: bool,
     /// The nodes whose restored data is in the cluster's directory.
     pub restored: BTreeSet<NodeId>,
-    /// The balancers' addresses, if `cluster.toml` has others.
-    pub new_addresses: Option<Vec<Network>>,
+    /// The nodes beside which a balancer of version 0.4.0 is left.
+    pub balancers: BTreeSet<NodeId>,
+    /// While there are such balancers, the access nodes that phones would not find without them, each with the cause.
+    pub unfound: BTreeMap<NodeId, String>,
 }
 
 impl Situation {
@@ -101,6 +102,11 @@ impl Situation {
         known.filter(|node| self.cluster.node(node.id).is_err()).map(|node| (node.id, node)).collect()
     }
 
+    /// Returns true if `cluster.toml` still tells the nodes to trust the addresses of balancers.
+    pub fn lists_balancers(&self) -> bool {
+        self.cluster.install.as_ref().is_some_and(|install| !install.balancer_addresses.is_empty())
+    }
+
     pub fn awaits_admission(&self, node: NodeId) -> bool {
         self.reports.get(&node).is_some_and(|report| report.wait_reason() == Some(WaitReason::Admission))
     }
@@ -112,8 +118,7 @@ impl Situation {
         let has_settings = installed.digests.is_some_and(|digests| digests.settings == wanted.settings);
         let learns_more = match part {
             Part::Node(node) => self.lists.get(node).is_some_and(|list| !self.agrees_with(list)),
-            Part::Balancer(_) => false,
-            Part::Treasury(_) => self.new_addresses.is_some(),
+            Part::Treasury(_) => self.lists_balancers(),
         };
         let has_new_certificate =
             matches!(part, Part::Treasury(_)) && self.outdated.contains(&Holder::Treasury);

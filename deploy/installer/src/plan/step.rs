@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Serialize;
-use world::net::Network;
 use world::{NodeId, ZoneId};
 
 use crate::certificates::Holder;
@@ -25,10 +24,6 @@ pub enum Step {
     /// Issues certificates in the cluster's directory.
     Issue {
         holders: BTreeSet<Holder>,
-    },
-    /// Writes `install.balancer_addresses`.
-    ListBalancers {
-        addresses: Vec<Network>,
     },
     Restore {
         nodes: Vec<NodeId>,
@@ -66,7 +61,13 @@ pub enum Step {
     Undrain {
         zone: ZoneId,
     },
-    /// Installs a balancer or a treasury, and starts it. Without causes, it did not run.
+    /// Stops the balancer of version 0.4.0, and waits until the node beside it has taken its port.
+    RemoveBalancer {
+        node: NodeId,
+    },
+    /// Deletes `install.balancer_addresses`, here and on the nodes.
+    ForgetBalancers,
+    /// Installs a treasury, and starts it. Without causes, it did not run.
     Run {
         part: Part,
         causes: BTreeSet<Cause>,
@@ -90,13 +91,6 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Step::Issue { holders } => write!(f, "issue certificates to {}", listed(holders)),
-            Step::ListBalancers { addresses } if addresses.is_empty() => {
-                f.write_str("delete the balancers' addresses from cluster.toml")
-            }
-            Step::ListBalancers { addresses } => {
-                let addresses = listed(addresses.iter().copied().map(String::from));
-                write!(f, "write the balancers' addresses into cluster.toml: {addresses}")
-            }
             Step::Restore { nodes } => {
                 write!(f, "send {} the restored data, and set the old cluster's aside", listed(nodes))
             }
@@ -114,6 +108,8 @@ impl fmt::Display for Step {
                 write!(f, "zone {zone}: restart {} (new {})", listed(nodes), listed(causes))
             }
             Step::Undrain { zone } => write!(f, "zone {zone}: end its drain"),
+            Step::RemoveBalancer { node } => write!(f, "remove the balancer beside {node}"),
+            Step::ForgetBalancers => f.write_str("delete the balancers' addresses from cluster.toml"),
             Step::Run { part, causes } if causes.is_empty() => write!(f, "install and start {part}"),
             Step::Run { part, causes } => write!(f, "restart {part} (new {})", listed(causes)),
             Step::Uninstall { part } => write!(f, "stop {part}, and delete its keys"),

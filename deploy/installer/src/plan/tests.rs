@@ -1,6 +1,6 @@
 //! The plans for a cluster in each of the states in which `cluster apply` may find it.
 
-use admin::api::NodeReport;
+use admin::api::{NodeReport, UserPorts};
 use admin::cluster::nodes::{NodesReport, settings, without_paths};
 use admin::config::{Backup, Cluster};
 use admin::error::{ErrorKind, WaitReason};
@@ -63,6 +63,7 @@ fn running(names: &[&str]) -> Situation {
         has_program: true,
         digests: Some(DIGESTS),
         disk: Some(CLUSTER.to_owned()),
+        site: None,
     };
     let mut record = Record::default();
     record.stage = Stage::Running;
@@ -78,7 +79,8 @@ fn running(names: &[&str]) -> Situation {
         outdated: BTreeSet::new(),
         has_own_authority: true,
         restored: BTreeSet::new(),
-        new_addresses: None,
+        balancers: BTreeSet::new(),
+        unfound: BTreeMap::new(),
     }
 }
 
@@ -131,11 +133,11 @@ fn a_cluster_that_matches_needs_no_step() {
 #[test]
 fn a_new_cluster_starts_all_nodes_at_once_and_then_its_services() {
     let mut situation = new_cluster();
-    situation.wanted.insert(Part::Balancer(id("a1")), DIGESTS);
-    situation.installed.insert(Part::Balancer(id("a1")), Installed::default());
+    situation.wanted.insert(Part::Treasury("vault".to_owned()), DIGESTS);
+    situation.installed.insert(Part::Treasury("vault".to_owned()), Installed::default());
     assert_eq!(
         situation.lines(),
-        ["install and start a1, b1, c1", "install and start the balancer beside a1"]
+        ["install and start a1, b1, c1", "install and start the treasury at vault"]
     );
 }
 
@@ -336,4 +338,53 @@ fn a_backup_store_waits_for_the_upgrade() {
     situation.cluster.backup = Some(Backup::at("file:///safe"));
     situation.report_mut("b1").knows_cash = false;
     situation.assert_refused("the program of b1");
+}
+
+/// Returns a cluster of version 0.4.0, with a balancer beside each voter.
+fn with_balancers(names: &[&str]) -> Situation {
+    let mut situation = running(names);
+    let table = "balancers = ['a1', 'b1', 'c1']\nbalancer_addresses = ['10.0.0.1']";
+    situation.cluster.install = Some(toml::from_str(table).expect("a table"));
+    situation.balancers = VOTERS.map(id).into();
+    for name in names {
+        situation.installed_mut(name).has_program = false;
+        situation.wanted.insert(part(name), Digests { files: OTHER, ..DIGESTS });
+    }
+    situation
+}
+
+#[test]
+fn balancers_go_after_the_last_zone_and_no_old_program_is_sent_new_files() {
+    let expected = [
+        "zone a: restart a1 (new program)",
+        "zone b: restart b1 (new program)",
+        "zone c: restart c1 (new program)",
+        "remove the balancer beside a1",
+        "remove the balancer beside b1",
+        "remove the balancer beside c1",
+        "delete the balancers' addresses from cluster.toml",
+    ];
+    assert_eq!(with_balancers(&VOTERS).lines(), expected);
+}
+
+#[test]
+fn balancers_stay_while_phones_would_miss_a_node() {
+    let mut situation = with_balancers(&["a1", "b1", "c1", "a2"]);
+    situation.unfound.insert(id("a1"), "a1 has no address".to_owned());
+    assert!(plan(&situation).is_ok(), "phones call its machine already");
+    situation.unfound.insert(id("a2"), "a2 has no address".to_owned());
+    situation.assert_refused("a2 has no address");
+    situation.report_mut("a2").user_ports = Some(UserPorts::Open);
+    assert!(plan(&situation).is_ok(), "an interrupted move goes on");
+}
+
+#[test]
+fn balancers_stay_while_nothing_would_take_their_place() {
+    let mut situation = with_balancers(&VOTERS);
+    situation.cluster.install = None;
+    situation.assert_refused("names no way for phones");
+    situation.cluster.site = Some(toml::from_str("nodes.a1 = 'a.org'").expect("a table"));
+    situation.assert_refused("phones would call only a1");
+    situation.cluster.site = Some(toml::from_str("proxied = true").expect("a table"));
+    assert!(plan(&situation).is_ok());
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use admin::config::{Cluster, Node};
 use shell::identity::OF_NODE;
+use world::subject::NodeRole;
 use world::text::grouped;
 
 use crate::agent::protocol::{Facts, Listener};
-use crate::balancer;
 use crate::part::{Part, listed};
 
 /// The minimums with which a node starts, and `doctor` passes.
@@ -28,10 +28,14 @@ pub struct ClockReading {
 
 /// Returns the ports that a part binds.
 pub fn listeners(cluster: &Cluster, part: &Part) -> Vec<Listener> {
-    let listener = |advertised: String, local: String| Listener { part: part.clone(), advertised, local };
+    let listener = |advertised: String, local: String| Listener {
+        part: part.clone(),
+        advertised,
+        local,
+        is_for_phones: false,
+    };
     let node = match part {
         Part::Node(id) => cluster.node(*id).expect("parts come from the cluster"),
-        Part::Balancer(_) => return vec![listener(String::new(), format!("0.0.0.0:{}", balancer::PORT))],
         Part::Treasury(_) => {
             let port = cluster.treasury_office().map(|office| office.port);
             return Vec::from_iter(port.map(|port| listener(String::new(), format!("0.0.0.0:{port}"))));
@@ -44,14 +48,13 @@ pub fn listeners(cluster: &Cluster, part: &Part) -> Vec<Listener> {
         stores.then(|| node.peers.clone()),
         cluster.is_voter(node.id).then(|| node.etcd.clone()),
         node.has_users().then(|| node.edge.clone()),
-        node.link.clone().filter(|_| balancer::serves_all_calls(node)),
+        node.link.clone().filter(|_| node.plays(NodeRole::Access) && node.plays(NodeRole::Opener)),
         cluster.office_of(node),
     ];
-    addresses
-        .into_iter()
-        .flatten()
-        .map(|address| listener(address.clone(), node.listens_at(&address)))
-        .collect()
+    let own =
+        addresses.into_iter().flatten().map(|address| listener(address.clone(), node.listens_at(&address)));
+    let for_phones = |local| Listener { is_for_phones: true, ..listener(String::new(), local) };
+    own.chain(cluster.site_listens_at(node).map(for_phones)).collect()
 }
 
 /// Returns the addresses that a part calls.
@@ -59,14 +62,11 @@ pub fn targets(cluster: &Cluster, part: &Part) -> Vec<String> {
     let stores = part.node().is_some_and(|id| cluster.is_storage_node(id));
     let of_node = |node: &Node| {
         let is_storage = cluster.is_storage_node(node.id);
-        match part {
-            Part::Balancer(_) => [node.has_users().then(|| node.edge.clone()), None, None],
-            Part::Node(_) | Part::Treasury(_) => [
-                Some(node.admin.clone()),
-                is_storage.then(|| node.peers.clone()),
-                (is_storage && stores).then(|| node.raft.clone()),
-            ],
-        }
+        [
+            Some(node.admin.clone()),
+            is_storage.then(|| node.peers.clone()),
+            (is_storage && stores).then(|| node.raft.clone()),
+        ]
     };
     cluster.nodes.iter().flat_map(of_node).flatten().collect()
 }
@@ -92,9 +92,6 @@ pub fn findings(cluster: &Cluster, parts: &[Part], facts: &Facts, needs_store: b
     found.extend(nodes.iter().flat_map(|node| node_findings(node, facts)));
     for state in &facts.parts {
         match state.part {
-            Part::Balancer(_) if !facts.can_run_balancer => {
-                found.push("it has neither nginx nor apt-get or dnf: install nginx, curl and tar".to_owned());
-            }
             Part::Treasury(_) if !nodes.is_empty() || !facts.nodes_with_data.is_empty() => {
                 found.push("it is a node's machine, and finance's keys never lie on one: give the treasury its own".to_owned());
             }
@@ -181,6 +178,7 @@ mod tests {
             has_program: false,
             state: State::Unknown,
             disk: None,
+            site: None,
         };
         let mut facts = Facts {
             has_systemd: true,

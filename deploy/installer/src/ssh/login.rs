@@ -31,6 +31,15 @@ pub struct Greeted {
     first_word: String,
 }
 
+/// Returns the line for the login shell. The start script follows on standard input, because tcsh ends a quotation
+/// at a line break.
+fn command(checksum: &str, program_bytes: usize) -> String {
+    let reader = format!(r#"eval "$(head -c {})""#, START_SCRIPT.len());
+    let bytes = program_bytes.to_string();
+    let words = ["sh", "-c", AS_ROOT, "sh", "sh", "-c", &reader, "start.sh", PROGRAM, checksum, &bytes];
+    words.map(shell_word).join(" ")
+}
+
 impl Login {
     pub fn new() -> Result<Login> {
         let program = std::fs::read("/proc/self/exe").context(ErrorKind::Other, "reading this program")?;
@@ -41,29 +50,16 @@ impl Login {
 
     /// Logs in. `ssh` may ask the user a question meanwhile.
     pub fn greet(&self, destination: &str) -> Result<Greeted> {
-        let bytes = self.program.len().to_string();
-        let words = [
-            "sh",
-            "-c",
-            AS_ROOT,
-            "sh",
-            "sh",
-            "-c",
-            START_SCRIPT,
-            "start.sh",
-            PROGRAM,
-            &self.checksum,
-            &bytes,
-        ];
         let mut ssh = Command::new("ssh");
         ssh.args(["-T", "-o", "ServerAliveInterval=5", "-o"]);
         ssh.arg(format!("ConnectTimeout={}", CONNECTED_WITHIN.as_secs()));
-        ssh.args(["--", destination]).arg(words.map(shell_word).join(" "));
+        ssh.args(["--", destination]).arg(command(&self.checksum, self.program.len()));
         let mut session = Session::start(&mut ssh)?;
-        let first_word = session.hear().map_err(|error| {
-            let fix = format!("`ssh {destination} sudo -n true` has to work, or a login as root");
-            error.with_kind(ErrorKind::Refused).prefixed(format!("cannot log in ({fix})"))
-        })?;
+        let first_word =
+            session.send(START_SCRIPT.as_bytes()).and_then(|()| session.hear()).map_err(|error| {
+                let fix = format!("`ssh {destination} sudo -n true` has to work, or a login as root");
+                error.with_kind(ErrorKind::Refused).prefixed(format!("cannot log in ({fix})"))
+            })?;
         Ok(Greeted { session, first_word })
     }
 
@@ -81,11 +77,23 @@ impl Login {
         if let Some(system) = word.strip_prefix("foreign=") {
             let cause = session.ended();
             let message = format!(
-                "this hongbao cannot run on {system}: use an archive that was built for it ({cause})"
+                "this hongbao cannot run on {system}: use the archive of `make package` for its processor, on a \
+                 system with glibc 2.28 or later ({cause})"
             );
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         let name = session.ask(&Request::Claim { run: self.run.clone(), name: destination.to_owned() })?;
         Ok((session, name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_has_no_character_that_tcsh_or_fish_reads_inside_quotes() {
+        let line = command("5f2a", 1_000);
+        assert!(!line.contains(['\n', '!', '\\']), "{line}");
     }
 }

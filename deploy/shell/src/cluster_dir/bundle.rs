@@ -12,10 +12,9 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use providers::Surroundings;
 use replica::identity;
 use world::disk::{Disk, RealDisk};
-use world::subject::NodeRole;
 use world::{NodeId, wrap};
 
-use super::{ClusterDir, file_for, treasury_office};
+use super::{ClusterDir, KeyPair, file_for, treasury_office};
 use crate::bundle::{Bundle, is_key_file};
 
 /// The users of the units.
@@ -32,6 +31,9 @@ enum Kind {
     /// The key of the node's certificate, which its own command may have wrapped already.
     OwnKey,
     Key,
+    /// The certificate for phones and its key, which the operator may have saved in any form.
+    SiteChain,
+    SiteKey,
     /// A secret of the back end, which may have any form.
     PayoutSecret,
 }
@@ -205,6 +207,10 @@ fn sources(cluster: &Cluster, node: &Node) -> Vec<(PathBuf, Kind)> {
     let mut files = Vec::new();
     let for_payouts = cluster.payout_secrets_of(node);
     for secret in cluster.secrets_of(node) {
+        if secret.ends_with(format!("{SITE}.key")) && !for_payouts.contains(&secret) {
+            files.extend([(secret.with_extension("crt"), Kind::SiteChain), (secret, Kind::SiteKey)]);
+            continue;
+        }
         let is_own = secret.ends_with(format!("{}.key", node.id));
         let is_for_browsers = secret.ends_with("edge.key") || secret.ends_with(format!("{OFFICE}.key"));
         if is_own {
@@ -221,10 +227,6 @@ fn sources(cluster: &Cluster, node: &Node) -> Vec<(PathBuf, Kind)> {
         files.push((secret, kind));
     }
     files.extend(cluster.public_payout_files_of(node).into_iter().map(|file| (file, Kind::Public)));
-    // Control nodes warn before the balancers' certificate expires.
-    if node.plays(NodeRole::Control) && cluster.balancers().next().is_some() {
-        files.extend(cluster.tls_dir.iter().map(|tls| (tls.join(SITE).with_extension("crt"), Kind::Public)));
-    }
     files
 }
 
@@ -232,10 +234,13 @@ fn sources(cluster: &Cluster, node: &Node) -> Vec<(PathBuf, Kind)> {
 fn content_for(node: &Node, file: &Path, kind: Kind) -> Result<Vec<u8>> {
     let found = read(file)?;
     let is_wrapped_by_command = || !wrap::is_plain(&found) && wrap::opened_by_identity(&found).is_none();
+    let site = || KeyPair::of_site(file.parent().unwrap_or(file));
     match kind {
         Kind::Public => Ok(found),
         Kind::OwnKey if is_wrapped_by_command() => Ok(found),
         Kind::OwnKey | Kind::Key => file_for(node, &(read_secret(&RealDisk, file)? + "\n")),
+        Kind::SiteChain => Ok(site()?.chain().into_bytes()),
+        Kind::SiteKey => file_for(node, &site()?.key),
         Kind::PayoutSecret => {
             let text = wrap::unwrapped(&found).context(ErrorKind::Invalid, file.display())?;
             file_for(node, str::from_utf8(&text).context(ErrorKind::Invalid, file.display())?)

@@ -55,12 +55,6 @@ impl Ports {
         self
     }
 
-    pub fn lowest(self) -> u16 {
-        [self.edge, self.link, self.admin, self.etcd, self.raft, self.office]
-            .into_iter()
-            .fold(self.peers, u16::min)
-    }
-
     fn named(&mut self, name: &str) -> Option<&mut u16> {
         match name {
             "peers" => Some(&mut self.peers),

@@ -1,6 +1,6 @@
 //! The files with which the treasury serves the office, and their checks.
 //!
-//! Invariant: no node and no balancer gets the key of the treasury's office, or a certificate for its host name. With
+//! Invariant: no node gets the key of the treasury's office, or a certificate for its host name. With
 //! either, it could show treasurers a page of its own, and have their passkeys sign for it.
 //!
 //! Not here: expiry. A notice warns of it, and an expired certificate must not hold up the repair of a cluster.
@@ -10,74 +10,55 @@ use std::path::{Path, PathBuf};
 use admin::config::{Cluster, OFFICE, SITE, TREASURY_OFFICE, WEBHOOK_FILE, WEBHOOK_LABEL, read_secret};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use world::disk::{Disk, RealDisk};
-use world::net::{Certificate, check_key_pair};
+use world::net::check_key_pair;
 use zeroize::Zeroizing;
 
 use super::ClusterDir;
+use super::key_pair::{KeyPair, read_certificates, read_key};
 
 /// The names of the certificates for phones and browsers that lie on the nodes' machines.
 const ON_NODES: [&str; 3] = [OFFICE, "edge", SITE];
 
-/// A certificate chain and its key, in PEM.
-pub struct KeyPair {
-    chain_file: PathBuf,
-    key_file: PathBuf,
-    pub chain: String,
-    pub key: Zeroizing<String>,
-}
-
 impl KeyPair {
-    /// Reads both files. `Invalid` unless they belong together.
-    pub fn read(chain: &Path, key: &Path) -> Result<KeyPair> {
-        let pair = KeyPair {
-            chain: read_text(chain)?,
-            key: Zeroizing::new(read_text(key)?),
-            chain_file: chain.to_owned(),
-            key_file: key.to_owned(),
-        };
-        pair.check()?;
-        Ok(pair)
-    }
-
-    /// Reads and unwraps the files of this name in a cluster's directory. A missing file counts as empty.
+    /// Reads and unwraps the files of this name in a cluster's directory, as they are. A missing file counts as empty.
     fn stored(tls: &Path, name: &str) -> Result<KeyPair> {
         let mut pair = KeyPair::without_key(tls, name)?;
         if pair.key_file.exists() {
-            // As for the directory's other keys, if the identity that has wrapped them is missing.
-            let denied = |error: OpError| OpError::new(ErrorKind::Denied, error.message);
-            pair.key = Zeroizing::new(read_secret(&RealDisk, &pair.key_file).map_err(denied)?);
+            pair.key = read_key(&pair.key_file)?;
         }
         Ok(pair)
     }
 
     fn without_key(tls: &Path, name: &str) -> Result<KeyPair> {
         let chain_file = tls.join(name).with_extension("crt");
-        let chain = if RealDisk.exists(&chain_file) { read_text(&chain_file)? } else { String::new() };
+        let certificates = if chain_file.exists() { read_certificates(&chain_file)? } else { Vec::new() };
         Ok(KeyPair {
             key_file: chain_file.with_extension("key"),
             chain_file,
-            chain,
+            certificates,
             key: Zeroizing::default(),
         })
     }
 
-    fn check(&self) -> Result<()> {
+    /// Checks the chain's file as it is, because the treasury gets it so.
+    fn check_stored(&self) -> Result<()> {
         let chain = self.chain_file.display();
         let key = self.key_file.display();
-        check_key_pair(self.chain.as_bytes(), self.key.as_bytes()).context(
+        let checked =
+            RealDisk.read(&self.chain_file).and_then(|file| check_key_pair(&file, self.key.as_bytes()));
+        checked.context(
             ErrorKind::Invalid,
             format_args!("{chain} and {key} are not a certificate and its key in PEM"),
         )
     }
 
     fn covers(&self, host: &str) -> bool {
-        let chain = Certificate::read_all(self.chain.as_bytes()).unwrap_or_default();
-        chain.first().is_some_and(|own| own.hosts.iter().any(|name| name_covers(name, host)))
+        self.certificates.iter().any(|certificate| certificate.covers(host))
     }
 
     /// Checks that browsers would take this certificate at the treasury's `host`, if they trust its CA.
     pub fn check_serves(&self, host: &str) -> Result<()> {
-        if self.covers(host) {
+        if self.own().covers(host) {
             return Ok(());
         }
         let file = self.chain_file.display();
@@ -90,7 +71,7 @@ impl KeyPair {
 
     /// Checks that a node's machine could not pass for the treasury's `host` with the files `of_node`.
     pub fn check_apart_from(&self, of_node: &KeyPair, host: &str) -> Result<()> {
-        if check_key_pair(self.chain.as_bytes(), of_node.key.as_bytes()).is_ok() {
+        if check_key_pair(self.chain().as_bytes(), of_node.key.as_bytes()).is_ok() {
             let message = format!(
                 "{} goes to the nodes' machines, and is also the key of the treasury's office: get a certificate \
                  for {host} with a key of its own, for {} and {}",
@@ -109,18 +90,6 @@ impl KeyPair {
             return Err(OpError::new(ErrorKind::Invalid, message));
         }
         Ok(())
-    }
-}
-
-fn read_text(file: &Path) -> Result<String> {
-    world::text::read(&RealDisk, file).context(ErrorKind::Invalid, format_args!("reading {}", file.display()))
-}
-
-/// Returns true if a certificate's name stands for this host. A wildcard stands for one label.
-fn name_covers(name: &str, host: &str) -> bool {
-    match name.strip_prefix("*.") {
-        Some(domain) => host.split_once('.').is_some_and(|(_, own)| own.eq_ignore_ascii_case(domain)),
-        None => name.eq_ignore_ascii_case(host),
     }
 }
 
@@ -146,7 +115,7 @@ pub(super) fn check_apart(cluster: &Cluster) -> Result<()> {
 
 fn check_certificate(tls: &Path, host: &str) -> Result<()> {
     let own = KeyPair::stored(tls, TREASURY_OFFICE)?;
-    if own.chain.is_empty() || own.key.is_empty() {
+    if own.certificates.is_empty() || own.key.is_empty() {
         let message = format!(
             "office.treasury_url needs a certificate for {host}, from a CA that the staff's browsers trust: put its \
              chain at {} and its key at {}",
@@ -155,7 +124,7 @@ fn check_certificate(tls: &Path, host: &str) -> Result<()> {
         );
         return Err(OpError::new(ErrorKind::NotFound, message));
     }
-    own.check()?;
+    own.check_stored()?;
     own.check_serves(host)
 }
 

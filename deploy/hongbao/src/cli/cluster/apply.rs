@@ -10,6 +10,7 @@ use admin::doctor::{self, Checks, Line, Verdict};
 use admin::error::Result;
 use clap::Args;
 use installer::apply::{Apply, Options, check_payers};
+use installer::part::SiteCertificate;
 use installer::plan::{Edit, Step};
 use serde_json::json;
 use shell::cluster_dir::ClusterDir;
@@ -61,9 +62,14 @@ impl ApplyArgs {
         let apply = Box::pin(Apply::prepare(&dir, options)).await?;
         let steps = apply.steps().to_vec();
         let edits = apply.edits().to_vec();
-        let plan = shown_plan(&edits, &steps);
+        let certificate = apply.site_certificate().cloned();
+        let plan = shown_plan(&edits, certificate.as_ref(), &steps);
         if self.dry_run {
-            return dry_run::report(format, json!({ "edits": edits, "steps": steps }), &plan);
+            return dry_run::report(
+                format,
+                json!({ "edits": edits, "site_certificate": certificate, "steps": steps }),
+                &plan,
+            );
         }
         eprintln!("{plan}");
         if !self.yes && !steps.is_empty() {
@@ -75,7 +81,10 @@ impl ApplyArgs {
         let connected = applied?;
         let checks = Box::pin(self.examine(&connected, &steps)).await?;
         let verdict = checks.verdict();
-        let shown = json!({ "dry_run": false, "edits": edits, "steps": steps, "ready": verdict.is_ok(), "checks": checks.lines });
+        let shown = json!({
+            "dry_run": false, "edits": edits, "site_certificate": certificate, "steps": steps,
+            "ready": verdict.is_ok(), "checks": checks.lines,
+        });
         let has_failed =
             checks.lines.iter().any(|line| line.check == PAYERS_CALL && line.verdict == Verdict::Fail);
         print(format, &shown, |_| into_table(checks.lines))?;
@@ -122,11 +131,12 @@ impl ApplyArgs {
     }
 }
 
-fn shown_plan(edits: &[Edit], steps: &[Step]) -> String {
+fn shown_plan(edits: &[Edit], certificate: Option<&SiteCertificate>, steps: &[Step]) -> String {
     if steps.is_empty() {
         return NO_STEPS.to_owned();
     }
     let lines: Vec<String> = (1..).zip(steps).map(|(number, step)| format!("{number:>3}. {step}")).collect();
     let edited: Vec<String> = edits.iter().map(|edit| format!("{edit}\n")).collect();
-    format!("{}The plan:\n{}", edited.concat(), lines.join("\n"))
+    let certificate = certificate.map(|new| format!("Phones will see a certificate {new}.\n"));
+    format!("{}{}The plan:\n{}", edited.concat(), certificate.unwrap_or_default(), lines.join("\n"))
 }

@@ -124,6 +124,7 @@ impl Init {
             backup: self.backup.store()?,
             invited: self.invited.clone(),
         };
+        description.shape.site = self.site.table(&description.shape.nodes)?;
         let office = self.office.table(&self.ports, &self.nodes)?;
         description.shape.office = office.map(|office| self.treasury_office.add_to(office, &install));
         description.shape.first_start = self.login.first_start().await?;

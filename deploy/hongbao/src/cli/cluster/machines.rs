@@ -12,9 +12,6 @@ use shell::cluster_dir::ports::{PortChoice, Ports};
 use shell::cluster_dir::{self, KeyPair, Shape};
 use world::{NodeId, ZoneId};
 
-/// Lowest port that a process without privileges can bind.
-const UNPRIVILEGED_PORT_MIN: u16 = 1024;
-
 /// A node as `--node` describes it, without ports.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Machine {
@@ -138,13 +135,6 @@ impl PortArgs {
         let mut nodes = Vec::new();
         for (at, Machine { id, host, roles }) in machines.iter().enumerate() {
             let ports = self.of(machines, at)?;
-            if ports.lowest() < UNPRIVILEGED_PORT_MIN {
-                eprintln!(
-                    "hongbao: the package's unit does not let {id} bind port {}; map it to a higher port, and \
-                     set `listen_ports` in cluster.toml",
-                    ports.lowest()
-                );
-            }
             let node = cluster_dir::node(*id, host, ports);
             nodes.push(Node { roles: roles.clone().unwrap_or(node.roles), ..node });
         }

@@ -7,11 +7,14 @@ use world::net::WebUrl;
 use world::text::Language;
 
 use super::machines::parse_machine;
+use super::services::parse_public;
 
 #[derive(Clone, Copy)]
 enum Kind {
     /// The host of this node.
     Host(&'static str),
+    /// The public address of this node, or a shared one.
+    Public(Option<&'static str>),
     File,
     Url,
     Text,
@@ -93,7 +96,11 @@ const QUESTIONS: &[Question] = &[
     question("--site-cert", Kind::File, "File with the certificate for phones", "面向手机的证书文件"),
     question("--site-key", Kind::File, "File with its key", "该证书的私钥文件")
         .required()
-        .when(|words| value_of(words, "--site-cert").is_some()),
+        .when(has_site),
+    question("--site-address", Kind::Public(None), "Name that phones call, which leads to all zones", "手机访问的域名（指向所有可用区）").when(has_site),
+    question("--site-address", Kind::Public(Some("a1")), "Public name of zone a's machine alone, so that phones leave a lost zone at once", "可用区 a 的机器专用的公网域名（便于手机立即离开故障可用区）").when(has_site),
+    question("--site-address", Kind::Public(Some("b1")), "The same for zone b", "可用区 b 的机器专用的公网域名").when(has_site),
+    question("--site-address", Kind::Public(Some("c1")), "The same for zone c", "可用区 c 的机器专用的公网域名").when(has_site),
     question(
         "--backup",
         Kind::Text,
@@ -142,6 +149,10 @@ const QUESTIONS: &[Question] = &[
         .when(|words| value_of(words, "--treasury-office-cert").is_some()),
 ];
 
+fn has_site(words: &[String]) -> bool {
+    value_of(words, "--site-cert").is_some()
+}
+
 fn has_login(words: &[String]) -> bool {
     value_of(words, "--login-issuer").is_some()
 }
@@ -169,6 +180,10 @@ impl Kind {
             Kind::Host(node) => {
                 let value = format!("{node}={answer}");
                 parse_machine(&value).map(|_| vec![value])
+            }
+            Kind::Public(node) => {
+                let value = node.map_or_else(|| answer.to_owned(), |node| format!("{node}={answer}"));
+                parse_public(&value).map(|_| vec![value])
             }
             Kind::File if !Path::new(answer).is_file() => Err(format!("there is no file {answer}")),
             Kind::Url if answer.parse::<WebUrl>().is_err() => {
@@ -241,13 +256,15 @@ mod tests {
     #[test]
     fn answers_become_options_that_the_command_takes() {
         let answers = "ha\nhb\nhc\n\nhttps://w.example/pay\nhttps://id.example\nkeys.json\n\n\nCargo.toml\nCargo.toml\n\
+                       g.example/rain\ng.example\na.example\n\nc.example\n\
                        s3://bucket/gala\nhttps://s3.example\n\nvault\nada, 王芳，cy\nCargo.toml\nCargo.toml\nnowhere\n\n\
                        https://vault:7009\n\nCargo.toml\nCargo.toml\n";
         let words = asked("", answers).unwrap();
         assert_eq!(
             words,
             "--node a1=ha --node b1=hb --node c1=hc --wallet-url https://w.example/pay --login-issuer \
-             https://id.example --login-keys keys.json --site-cert Cargo.toml --site-key Cargo.toml --backup \
+             https://id.example --login-keys keys.json --site-cert Cargo.toml --site-key Cargo.toml \
+             --site-address g.example --site-address a1=a.example --site-address c1=c.example --backup \
              s3://bucket/gala --endpoint https://s3.example --treasury vault --invite ada --invite 王芳 --invite cy \
              --office-cert Cargo.toml --office-key Cargo.toml --treasury-office-url https://vault:7009 \
              --treasury-office-cert Cargo.toml --treasury-office-key Cargo.toml"

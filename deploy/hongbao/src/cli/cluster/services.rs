@@ -1,19 +1,20 @@
-//! The options of `cluster init` for what real money needs: back end, login, phones' certificate, store and treasury.
+//! The options of `cluster init` for what real money needs: back end, login, site, store and treasury.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use admin::backup::BucketKeys;
-use admin::config::{Backup, FirstStart, Install, Kubernetes, Office};
+use admin::config::{Backup, FirstStart, Install, Kubernetes, Node, Office, Site, SiteAddress};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use installer::init::name_of;
 use payment::payout::settings::{Backend, Settings};
 use serde::Deserialize;
 use shell::cluster_dir::KeyPair;
 use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings};
-use world::ZoneId;
 use world::disk::RealDisk;
+use world::subject::NodeRole;
+use world::{NodeId, ZoneId};
 
 use crate::cli::backup::source::{BucketArgs, bucket_keys};
 use crate::cli::session::key_source;
@@ -107,16 +108,59 @@ impl LoginArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("has_site").args(["site_cert", "site_proxied"]))]
 pub(super) struct SiteArgs {
-    /// Certificate chain (PEM) for the name that phones call. With it, each zone gets a balancer at port 443
+    /// Certificate chain (PEM) for the names that phones call. With it, every access node serves them at port 443
     #[arg(long, value_name = "FILE", requires = "site_key")]
     site_cert: Option<PathBuf>,
     /// Key (PEM) of that certificate
     #[arg(long, value_name = "FILE", requires = "site_cert")]
     site_key: Option<PathBuf>,
+    /// Public address of one node, such as a1=a1.gala.example.org, or without NODE one that leads to several; repeat
+    /// for each. With an address for each node, phones leave a lost zone fastest
+    #[arg(long = "site-address", value_name = "[NODE=]HOST[:PORT]", value_parser = parse_public, requires = "has_site")]
+    addresses: Vec<Public>,
+    /// These addresses lead to proxies of your own, which call the nodes' edge ports
+    #[arg(long, requires = "addresses")]
+    site_proxied: bool,
+}
+
+/// An address as `--site-address` gives it.
+#[derive(Clone, Debug)]
+pub(super) struct Public {
+    /// `None` for a shared address.
+    node: Option<NodeId>,
+    address: SiteAddress,
+}
+
+pub(super) fn parse_public(text: &str) -> Result<Public, String> {
+    let (node, address) = text.split_once('=').map_or((None, text), |(node, address)| (Some(node), address));
+    Ok(Public {
+        node: node.map(str::parse::<NodeId>).transpose().map_err(|error| error.to_string())?,
+        address: address.parse::<SiteAddress>().map_err(|error| error.to_string())?,
+    })
 }
 
 impl SiteArgs {
+    pub fn table(&self, nodes: &[Node]) -> Result<Option<Site>> {
+        let mut site = Site { proxied: self.site_proxied, ..Site::default() };
+        for Public { node, address } in self.addresses.iter().cloned() {
+            let Some(id) = node else {
+                site.shared.push(address);
+                continue;
+            };
+            if !nodes.iter().any(|node| node.id == id && node.plays(NodeRole::Access)) {
+                let message = format!("--site-address names {id}, which is no node with the role access");
+                return Err(OpError::new(ErrorKind::Invalid, message));
+            }
+            if site.nodes.insert(id, address).is_some() {
+                let message = format!("--site-address names {id} twice: give each node one address");
+                return Err(OpError::new(ErrorKind::Invalid, message));
+            }
+        }
+        Ok((self.site_cert.is_some() || self.site_proxied).then_some(site))
+    }
+
     pub fn certificate(&self) -> Result<Option<KeyPair>> {
         let files = self.site_cert.as_ref().zip(self.site_key.as_ref());
         files.map(|(chain, key)| KeyPair::read(chain, key)).transpose()

@@ -5,15 +5,16 @@
 use std::path::PathBuf;
 
 use admin::cluster::nodes::{self, NodeStep};
-use admin::config::{Cluster, Node, edit};
+use admin::config::{Cluster, Node, SiteAddress, edit};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::security::pki::{Authority, NodeRole};
 use clap::Args;
+use installer::site;
 use lab::dev;
 use serde::Serialize;
 use shell::cluster_dir::ports::{PORTS_PER_NODE, PortChoice, Ports};
-use shell::cluster_dir::{self, CERTIFICATE_DAYS, ClusterDir};
+use shell::cluster_dir::{self, CERTIFICATE_DAYS, ClusterDir, KeyPair};
 use shell::hint::quoted;
 use shell::output::{Format, print};
 use world::NodeId;
@@ -31,6 +32,9 @@ pub(in crate::cli) struct Add {
     /// Give only the node in a dev cluster, on Kubernetes, or if cluster.toml describes it already
     #[arg(value_name = "NODE[=HOST[=ROLES]]", value_parser = newcomer)]
     node: Newcomer,
+    /// Public address at which phones call this node alone. The certificate for phones must cover it
+    #[arg(long, value_name = "HOST[:PORT]")]
+    site_address: Option<SiteAddress>,
     /// Make it a storage node, to which `kv rebalance` can move groups. It gets the role voter, and by default no
     /// other
     #[arg(long)]
@@ -91,6 +95,7 @@ impl Add {
         let id = node.id;
         let is_new = cluster.node(id).is_err();
         let text = if is_new { Some(self.edited(&read_file(&dir)?, cluster, &node)?) } else { None };
+        let text = self.with_address(text, &dir, &node)?;
         let node = Node { data_dir: dir.path().join(&node.data_dir), ..node };
         let load = |path: &PathBuf| shell::options::newest(&connected, path);
         let builds = self.builds.iter().map(load).collect::<Result<Vec<BuildDir>>>()?;
@@ -129,7 +134,8 @@ impl Add {
         } else if !is_applied {
             added.bundle = Some(dir.bundle(id)?);
         }
-        added.next = if is_applied { steps_with_apply(&added.node) } else { self.next_steps(&dir, &added) };
+        added.next =
+            if is_applied { steps_with_apply(&dir, &added.node) } else { self.next_steps(&dir, &added) };
         print(format, &added, show)
     }
 
@@ -184,6 +190,23 @@ impl Add {
         Ok(text)
     }
 
+    /// Adds the node's public address to the `edited` text of cluster.toml, or to the file's.
+    fn with_address(&self, edited: Option<String>, dir: &ClusterDir, node: &Node) -> Result<Option<String>> {
+        let Some(address) = &self.site_address else { return Ok(edited) };
+        if !node.plays(NodeRole::Access) {
+            let message =
+                format!("--site-address is for a node with the role access, which {} lacks", node.id);
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        }
+        let text = edit::with_site_address(&edited.map_or_else(|| read_file(dir), Ok)?, node.id, address)?;
+        let grown: Cluster = toml::from_str(&text).context(ErrorKind::Invalid, "reading cluster.toml")?;
+        grown.site.iter().try_for_each(|table| site::check_listed(table, &grown.nodes))?;
+        if grown.serves_site() {
+            site::check_covers(&KeyPair::of_site(&dir.certificates())?, &grown)?;
+        }
+        Ok(Some(text))
+    }
+
     /// Chooses ports that no other node has on `host`.
     fn ports(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Ports> {
         // Later nodes are left out, so that a repeated command chooses the same ports.
@@ -234,9 +257,7 @@ impl Add {
             steps.push("Give it its share of the groups: `hongbao kv rebalance`".to_owned());
         }
         steps.push("Check the cluster: `hongbao doctor`".to_owned());
-        if added.node.has_users() {
-            steps.push(format!("Add {} to the balancer", added.node.edge));
-        }
+        steps.extend(way_for_phones(dir, &added.node));
         let office = dir.cluster().ok().and_then(|cluster| cluster.office_of(&added.node));
         steps
             .extend(office.map(|address| format!("It serves the office: open {address} only to your staff")));
@@ -244,8 +265,27 @@ impl Add {
     }
 }
 
-fn steps_with_apply(node: &Node) -> Vec<String> {
+/// Says how phones come to a node that they can call.
+fn way_for_phones(dir: &ClusterDir, node: &Node) -> Option<String> {
+    let cluster = dir.cluster().ok().filter(|_| node.has_users())?;
+    if !cluster.serves_site() {
+        return Some(format!("Add {} to the balancer", node.edge));
+    }
+    let id = node.id;
+    let own = cluster.site.as_ref().and_then(|site| site.nodes.get(&id));
+    match (own, cluster.kubernetes()) {
+        (Some(own), Some(_)) => Some(format!("Point {} at the service site-{id}", own.host())),
+        (Some(own), None) => Some(format!("Point {} at its machine", own.host())),
+        (None, Some(_)) => None,
+        (None, None) => Some(format!(
+            "No phone finds it yet: add its machine to the shared name, or run `hongbao node add {id} --site-address {id}.example.org`"
+        )),
+    }
+}
+
+fn steps_with_apply(dir: &ClusterDir, node: &Node) -> Vec<String> {
     let mut steps = vec!["Install it: `hongbao cluster apply`".to_owned()];
+    steps.extend(way_for_phones(dir, node));
     if node.groups.is_some() {
         steps.push("Give it its share of the groups: `hongbao kv rebalance`".to_owned());
     }

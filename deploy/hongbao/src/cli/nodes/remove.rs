@@ -103,7 +103,7 @@ fn show(removed: &Removed, is_dev: bool, is_applied: bool) -> String {
     let next = match is_dev {
         true => "Its process is stopped.".to_owned(),
         false if is_applied => {
-            "Stop it, and take it out of the balancers: `hongbao cluster apply`".to_owned()
+            "Take it out of your DNS or balancer, and stop it: `hongbao cluster apply`".to_owned()
         }
         false => format!(
             "Take it out of the balancer. On its machine, run `systemctl disable --now hongbao@{id}`, and erase \

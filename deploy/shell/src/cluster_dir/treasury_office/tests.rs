@@ -146,13 +146,6 @@ fn nothing_is_packed_while_a_certificate_of_the_nodes_covers_the_treasurys_host(
 }
 
 #[test]
-fn a_wildcard_covers_one_label() {
-    assert!(name_covers("*.example.org", HOST));
-    assert!(!name_covers("*.example.org", "example.org"));
-    assert!(!name_covers("*.example.org", "office.finance.example.org"));
-}
-
-#[test]
 fn a_chats_address_without_its_label_is_refused_and_not_quoted() {
     for length in [8, 80] {
         let (_folder, dir) = create(Some(URL));
