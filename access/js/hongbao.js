@@ -571,17 +571,17 @@ export class Client {
     const race = new Race(this.clock);
     const isShake = call.path === SHAKE;
     const first = this.send(edge, call, race).then((answer) => ({ answer, alive: edge, connection: edge.connection, isFirst: true }));
-    const seconds = secondAfterMs ? [this.sendSecond(edge, others, isShake ? { path: CONNECT } : call, secondAfterMs, race)] : [];
+    const seconds = secondAfterMs ? [this.sendSecond(edge, others, call, secondAfterMs, race)] : [];
     const winner = await Promise.race([first, ...seconds]);
     if (winner.isFirst) {
       race.end();
-      if (isFinal(winner.answer)) this.stayAt(edge, call);
+      if (isConclusive(winner.answer)) this.stayAt(edge, call);
       return winner;
     }
     // An election or a slow line delays both requests alike, and is no reason to leave a node.
     const judging = Promise.race([first, race.wait(OVERTAKEN_BY_MS)]).then((late) => {
       race.end();
-      const stays = late && isFinal(late.answer) ? late : undefined;
+      const stays = late && isConclusive(late.answer) ? late : undefined;
       if (!stays && winner.alive !== edge) this.edges.avoid(edge);
       if (!stays) winner.alive.connection = winner.connection;
       if (!stays && this.lost && this.lost.edge === edge) this.lost = undefined;
@@ -594,8 +594,8 @@ export class Client {
   }
 
   /**
-   * Waits, and then asks the other edges in turn, and last the same one over a new connection. Returns only with a final
-   * answer.
+   * Waits, and then asks the other edges in turn, and last the same one over a new connection. Returns only with an answer
+   * that counts.
    * @param {Edge} edge
    * @param {Edge[]} others
    * @param {Call} call
@@ -608,8 +608,10 @@ export class Client {
     for (const other of [...others, edge]) {
       if (race.isOver || this.edges.overloadLeftMs() > 0) break;
       const connection = other.connection + Number(other === edge);
-      const answer = await this.send(other, call, race, connection);
-      if (isFinal(answer)) return { answer, alive: other, connection, isFirst: false };
+      const answer = await this.send(other, call.path === SHAKE ? { path: CONNECT } : call, race, connection);
+      // A node that is too busy for a probe is alive, and may well take a shake.
+      const isAlive = call.path === SHAKE && answer instanceof Refusal && answer.code === 'overloaded';
+      if (isConclusive(answer) || isAlive) return { answer, alive: other, connection, isFirst: false };
     }
     return new Promise(() => {});
   }
@@ -761,7 +763,7 @@ function served(answer) {
 }
 
 /** Returns true if asking again would not change the answer. */
-function isFinal(/** @type {Answer | Refusal} */ answer) {
+function isConclusive(/** @type {Answer | Refusal} */ answer) {
   return !(answer instanceof Refusal && answer.retryable);
 }
 

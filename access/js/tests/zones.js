@@ -15,7 +15,7 @@ class Cluster {
   now = 0;
   timers = new Set();
   event = { id: 'gala', addresses: addressesOf('a', 'b', 'c') };
-  /** By address, or by address and connection as in `x#0`: `silent`, `refusing`, or the code of a refusal. */
+  /** By address, by address and connection as in `x#0`, or by call: `silent`, `refusing`, or the code of a refusal. */
   faults = {};
   lineMs = 0;
   /** Opens wait for an election until then. */
@@ -64,7 +64,7 @@ class Cluster {
     const weight = Number(call === 'shake');
     this.shakesUnderWay += weight;
     assert.ok(this.shakesUnderWay <= 1, 'two shakes are under way');
-    const fault = this.faults[`${node}#${connection}`] || this.faults[node];
+    const fault = this.faults[`${node}#${connection}`] || this.faults[call] || this.faults[node];
     const answer = await Promise.race([this.answer(node, call, JSON.parse(body ?? '{}'), fault, timeoutMs), abandoned]);
     this.shakesUnderWay -= weight;
     return answer ? { status: answer.error ? 503 : 200, headers: { 'hongbao-level': this.level }, body: JSON.stringify(answer) } : null;
@@ -183,6 +183,7 @@ for (const code of ['overloaded', 'unavailable']) {
 
 for (const [behaviour, trouble, waitMs, asked] of [
   ['leaves a silent node', { faults: { a: 'silent' } }, 1140, 'a:shake b:probe b:shake'],
+  ['leaves it for one that refuses the probe', { faults: { a: 'silent', probe: 'overloaded' } }, 1140, 'a:shake b:probe b:shake'],
   ['leaves a refusing node at once', { faults: { a: 'refusing' } }, 60, 'a:shake a:shake b:shake'],
   ['waits for a slow line', { lineMs: 5000 }, 5020, 'a:shake b:probe'],
 ]) {
@@ -234,6 +235,27 @@ test('a list opens again what a restore has lost, until the packet is released',
   cluster.books.get('T1').paid_fen = 0;
   await list();
   assert.deepEqual(saved.opened, []);
+});
+
+test('a list that an open has overtaken opens nothing again', async () => {
+  const cluster = new Cluster();
+  const client = await cluster.start({ ticket: 'T' });
+  cluster.lineMs = 100;
+  const listing = client.packets();
+  cluster.lineMs = 0;
+  await cluster.run(client.open());
+  cluster.books.clear();
+  await cluster.run(listing);
+  assert.equal(cluster.takeAsked(), 'a:packets a:open');
+});
+
+test('a packet that opens and is never listed is opened again only once', async () => {
+  const cluster = new Cluster();
+  const client = await cluster.start();
+  await cluster.win(client);
+  cluster.books = Object.assign(new Map(), { set() {} });
+  for (let lists = 0; lists < 2; lists++) await cluster.run(client.packets());
+  assert.equal(cluster.takeAsked(), 'a:packets a:open a:packets a:packets');
 });
 
 test('recovering costs a look while tickets are kept, and a list only if one is missing', async () => {

@@ -243,7 +243,8 @@ impl<T: Transport> Client<T> {
                 let answer =
                     spare.send(&(if is_shake { &probe } else { call }).request(session, other)).await;
                 nodes.hear(other, &answer, clock.uptime());
-                if is_final(&answer) {
+                // A node that is too busy for a probe is alive, and may well take a shake.
+                if is_final(&answer) || (is_shake && answer.as_ref().is_ok_and(is_overloaded)) {
                     return (other, answer);
                 }
                 if !nodes.overload_left(clock.uptime()).is_zero() {
