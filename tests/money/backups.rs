@@ -2,6 +2,7 @@
 //!
 //! Every test starts from [`company::Company`].
 
+mod apps;
 mod bucket;
 mod company;
 mod files;

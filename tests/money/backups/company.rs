@@ -400,6 +400,11 @@ impl Company {
     /// Kills the treasury and all nodes, and deletes the cluster's directory and every directory at the desk.
     pub fn lose_everything(&self) {
         self.end_treasury("KILL");
+        self.lose_the_rest();
+    }
+
+    /// Does the same once the treasury has ended.
+    pub fn lose_the_rest(&self) {
         for node in NODES {
             self.cluster.kill(node);
         }
