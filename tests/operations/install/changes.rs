@@ -39,7 +39,7 @@ fn refuse_unfit_machines(operator: &Operator) {
 }
 
 /// Ends a run as a closed terminal does, once it has begun this step.
-fn interrupt(operator: &Operator, step: &str) {
+pub fn interrupt(operator: &Operator, step: &str) {
     operator.start(APPLY, "").wait(Some(&format!("hongbao: {step}")), || {});
     tests::eventually("the machines are free", || {
         (operator.types("hongbao cluster apply --dry-run").code == 0).then_some(())

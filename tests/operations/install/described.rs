@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 use super::operator::{Operator, link_of};
 
 const NODES: &str = "--node a1=a1.example.org --node b1=b1.example.org --node c1=c1.example.org";
-const CERTIFICATE: &str = "openssl req -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=site \
-                           -keyout site.key -out site.crt 2>/dev/null";
 const SERVICES: &str = "--wallet-url https://wallet.example.org/payouts --login-issuer https://login.example.org \
                         --login-keys site.crt --site-cert site.crt --site-key site.key --backup \"$PWD/store\" \
                         --treasury vault --invite ada --invite 王芳 --invite cy";
@@ -19,15 +17,16 @@ const TREASURY_OFFICE: &str = "--treasury-office-url https://vault.example.org:7
 fn issue(operator: &Operator, name: &str, host: &str) {
     let line = format!(
         "openssl req -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN={name} \
-         -addext 'subjectAltName=DNS:{host}' -keyout {name}.key -out {name}.crt"
+         -addext basicConstraints=CA:FALSE -addext 'subjectAltName=DNS:{host}' -keyout {name}.key -out {name}.crt"
     );
     operator.types(&line).expect(0);
 }
 
 /// Returns an operator who has the certificates for phones and for the treasury's office.
 fn with_certificates() -> Operator {
-    let operator = Operator::new();
-    issue(&operator, "site", "gala.example.org");
+    let mut operator = Operator::new();
+    issue(&operator, "site", "gala.example.org,DNS:*.gala.example.org");
+    operator.authority = Some(operator.file("site.crt"));
     issue(&operator, "vault", "vault.example.org");
     operator
 }
@@ -53,7 +52,7 @@ fn a_cluster_for_real_money_is_described_by_one_command_with_its_keys_wrapped() 
     let code = link.strip_prefix("https://a1.example.org:7007/#invite=").expect("a link to the office");
     assert_eq!(operator.types(&format!("grep -r {code} gala")).code, 1, "the code is stored");
     let settings = settings(&operator);
-    assert_eq!(settings["install"]["balancers"], json!(["a1", "b1", "c1"]));
+    assert_eq!(settings["site"], json!({}));
     assert!(
         settings["node"]
             .as_array()
@@ -64,6 +63,19 @@ fn a_cluster_for_real_money_is_described_by_one_command_with_its_keys_wrapped() 
 
     operator.types("hongbao token issue --user 7").expect(0);
     operator.types("mv identity elsewhere; hongbao cluster apply").says(5, &["HONGBAO_IDENTITY"]);
+}
+
+#[test]
+fn the_public_addresses_are_written_and_only_nodes_that_serve_phones_get_the_key() {
+    let operator = with_certificates();
+    let own = tests::NODES.map(|node| format!("--site-address {node}={node}.gala.example.org")).join(" ");
+    let site = format!("--site-cert site.crt --site-key site.key --site-address gala.example.org {own}");
+    operator.json(&format!("cluster init {NODES} --node a2=a2.example.org=settler {site}"));
+    let site = &settings(&operator)["site"];
+    assert_eq!(site["shared"], json!(["https://gala.example.org"]));
+    assert_eq!(site["nodes"]["b1"], "https://b1.gala.example.org");
+    operator.types("hongbao cluster bundle; tar -xOf gala/b1.tar tls/site.key | cmp - site.key").expect(0);
+    assert!(!operator.types("tar -tf gala/a2.tar").expect(0).out.contains("site"));
 }
 
 #[test]
@@ -136,10 +148,16 @@ fn the_released_options_pack_bundles_as_before_and_what_they_leave_out_is_named(
 
 #[test]
 fn a_wrong_option_leaves_no_cluster_and_the_corrected_command_works() {
-    let operator = Operator::new();
-    operator.types(&format!("{CERTIFICATE}; mv site.key other.key; {CERTIFICATE}; touch file")).expect(0);
+    let operator = with_certificates();
+    operator.types("touch file").expect(0);
     for (wrong, cause) in [
-        ("--site-cert site.crt --site-key other.key", "not a certificate and its key"),
+        ("--site-cert site.crt --site-key vault.key", "not a certificate and its key"),
+        ("--site-address gala.example.org", "--site-cert"),
+        ("--site-proxied --site-address gala.example.org/rain", "no address for phones"),
+        ("--site-proxied --site-address d1=d1.example.org", "no node with the role access"),
+        ("--site-proxied --site-address a1=x.org --site-address a1=y.org", "a1 twice"),
+        ("--site-proxied --site-address a1=x.org", "phones would call only a1"),
+        ("--site-cert site.crt --site-key site.key --node a2=a2.example.org=access", "a2 does only one"),
         ("--wallet-url http://wallet.example.org", "https"),
         ("--invite ada --invite ada", "invited twice"),
         ("--invite a --invite b --invite c --invite d", "at most 3"),

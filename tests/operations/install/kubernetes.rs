@@ -47,7 +47,6 @@ impl Namespace {
             self.kubectl(&format!("cordon {name}")).expect(0);
         }
         self.kubectl("delete pod/c1-0 --grace-period=1").expect(0);
-        self.kubectl("delete pods --selector=hongbao/part=balancer-c1 --grace-period=1").expect(0);
     }
 
     fn delete(&self, options: &str) -> Ran {
@@ -121,7 +120,7 @@ fn change_image(operator: &Operator, namespace: &Namespace) {
     let pod = namespace.get("pod/a1-0");
     let digest = pod["status"]["containerStatuses"][0]["imageID"].as_str().expect("a text");
     operator.edit(&image(), digest);
-    assert_eq!(operator.apply(""), ["restart", "restart", "restart", "run", "run", "run", "run"]);
+    assert_eq!(operator.apply(""), ["restart", "restart", "restart", "run"]);
     assert_eq!(namespace.get("pod/c1-0")["spec"]["containers"][0]["image"], digest);
 }
 
@@ -153,6 +152,7 @@ fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_loss() 
     let port = free_base_port();
     let mut services = Services::start(&here, port);
     let mut operator = Operator::new();
+    operator.authority = Some(services.authority());
     let front = format!("https://{here}:{port}");
     let printed = describe(&operator, &services, &front, &namespace);
     services.share_secret(&printed);
@@ -163,7 +163,7 @@ fn kubernetes_runs_a_cluster_that_loses_no_fen_to_an_update_a_drain_or_a_loss() 
     operator.launch_demo();
 
     let door_port = &namespace.get("service/balancer")["spec"]["ports"][0]["nodePort"];
-    let pods = namespace.get("pods --selector=app.kubernetes.io/component=balancer");
+    let pods = namespace.get("pods --selector=app.kubernetes.io/component=node");
     let door = |pod: &Value| {
         (SITE.to_owned(), format!("{}:{door_port}", pod["status"]["hostIP"].as_str().expect("a text")))
     };

@@ -8,6 +8,8 @@ use std::process::{Child, Command, Stdio};
 use tests::zones::{host, inside, ip, plug, wire};
 use tests::{NODES, Ran, eventually, here, path, program, run};
 
+/// The name that phones call. It leads to all three nodes, and `a1.` before it to one.
+pub const SITE: &str = "gala.example.org";
 /// The nodes' machines, finance's, and a spare one.
 const NAMES: [&str; 5] = ["a1", "b1", "c1", "vault", "a2"];
 /// The address of the test's own process.
@@ -55,8 +57,9 @@ impl Machines {
         NAMES.iter().enumerate().skip(NODES.len()).for_each(|(number, name)| plug(number, name));
         let machines: String =
             NAMES.map(|name| format!("{} {name}.example.org\n", address_of(name))).concat();
+        let public = NODES.map(|name| format!("{0} {name}.{SITE}\n{0} {SITE}\n", address_of(name))).concat();
         let hosts = format!(
-            "127.0.0.1 localhost\n{HERE} wallet.example.org login.example.org s3.example.org\n{machines}"
+            "127.0.0.1 localhost\n{HERE} wallet.example.org login.example.org s3.example.org\n{machines}{public}"
         );
         write(&format!("{ADDED}/etc/hosts"), &hosts);
 
@@ -95,7 +98,11 @@ impl Machines {
         for name in names {
             eventually(&format!("{name} has booted"), || (on(name, "true").code == 0).then_some(()));
             // As Debian's installer has it: a machine's own name leads to its loopback interface.
-            on(name, &format!("sed -i 's/^[^ ]* {name}[.]/127.0.1.1 {name} {name}./' /etc/hosts")).expect(0);
+            on(
+                name,
+                &format!("sed -i 's/^[^ ]* {name}[.]example/127.0.1.1 {name} {name}.example/' /etc/hosts"),
+            )
+            .expect(0);
             run(script("deploy/setup/libraries.sh").arg(program()).arg(format!("/run/machines/{name}/root")))
                 .expect(0);
         }

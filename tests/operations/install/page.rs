@@ -17,14 +17,7 @@ const ALL: [&str; 4] = ["a1", "b1", "c1", "vault"];
 /// Gives the operator the archive, the checksums and two certificates, and no other `hongbao`.
 fn download(services: &Services) -> Operator {
     let mut operator = Operator::new();
-    let package = operator.file("hongbao.deb");
-    run(script("deploy/debian/build.sh")
-        .arg(program())
-        .arg(&package)
-        .env("DPKG_DEB_COMPRESSOR_TYPE", "none"))
-    .expect(0);
-    run(script("deploy/debian/archive.sh").arg(&package)).expect(0);
-    fs::remove_file(package).expect("removed");
+    run(script("deploy/package/archive.sh").arg(program()).arg(operator.home())).expect(0);
     services.issue_site(operator.home());
     services.issue_vault(operator.home());
     operator.programs = operator.file("nowhere");
@@ -63,6 +56,18 @@ fn check_keys_are_wrapped(operator: &Operator) {
     );
 }
 
+/// Checks that each node answers at its own name, lists all three, and is no process of root or nginx.
+fn check_nodes_serve_phones(operator: &Operator) {
+    for node in NODES {
+        let call =
+            format!("curl --silent --noproxy '*' --cacert $SSL_CERT_FILE https://{node}.{SITE}/v1/event");
+        let event = operator.types(&call).expect(0).json();
+        assert_eq!(event["addresses"].as_array().map(Vec::len), Some(NODES.len()), "{event}");
+        let owner = format!("stat -c %U /proc/$(systemctl show --value --property MainPID hongbao@{node})");
+        assert_eq!(on(node, &format!("! command -v nginx && {owner}")).expect(0).out, "hongbao\n");
+    }
+}
+
 fn check_treasury_serves_its_office(operator: &Operator) {
     let own = fs::read_to_string(operator.file("vault.crt")).expect("readable");
     let mut client = Command::new("openssl");
@@ -74,7 +79,12 @@ fn check_treasury_serves_its_office(operator: &Operator) {
 
 fn renew_certificates(operator: &Operator, services: &Services) {
     let before = node_processes();
+    services.issue_site_for("DNS:other.example.org", &operator.file("gala/tls"));
+    operator.types("hongbao cluster apply --yes").says(7, &["drops", SITE, "Nothing was changed"]);
     services.issue_site(&operator.file("gala/tls"));
+    operator
+        .types("hongbao cluster apply --dry-run")
+        .says(0, &["Phones will see a certificate for", "valid until"]);
     operator.types("hongbao tls issue a1").expect(0);
     assert_eq!(operator.apply(""), ["refresh"]);
     let new = fs::read_to_string(operator.file("gala/tls/site.crt")).expect("readable");
@@ -162,6 +172,7 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
 
     operator.launch_demo();
     check_keys_are_wrapped(&operator);
+    check_nodes_serve_phones(&operator);
     crowd.during("a changed setting", || {
         operator.change_setting(20_000);
         assert_eq!(operator.apply(""), ["restart", "restart", "restart", "run"]);
@@ -171,7 +182,7 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
     crowd.during("a replaced machine", || {
         machines.destroy("b1");
         machines.boot(&["b1"]);
-        assert_eq!(operator.apply(""), ["revoke", "start", "admit", "run"]);
+        assert_eq!(operator.apply(""), ["revoke", "start", "admit"]);
     });
     crowd.during("a lost zone", || lose_a_zone(&operator, &crowd));
     crowd.check_paid(&services.wallet);

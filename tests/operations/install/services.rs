@@ -14,11 +14,10 @@ use tests::minio::Minio;
 use tests::wallet::SampleWallet;
 use tests::{Background, eventually, run};
 
+pub use super::machines::SITE;
 use super::machines::script;
 
 pub const ISSUER: &str = "https://login.example.org";
-/// The name that phones call.
-pub const SITE: &str = "gala.example.org";
 
 const FRONT: &str = "
 daemon off;
@@ -101,9 +100,13 @@ impl Services {
         self.dir.path().join("ca.crt")
     }
 
-    /// Writes a new `site.crt` and `site.key` into a folder.
+    /// Writes a new `site.crt` and `site.key` into a folder, for the shared name and those of the nodes.
     pub fn issue_site(&self, folder: &Path) {
-        issue(self.dir.path(), "site", &format!("DNS:{SITE}"));
+        self.issue_site_for(&format!("DNS:{SITE},DNS:*.{SITE}"), folder);
+    }
+
+    pub fn issue_site_for(&self, hosts: &str, folder: &Path) {
+        issue(self.dir.path(), "site", hosts);
         for file in ["site.crt", "site.key"] {
             fs::copy(self.dir.path().join(file), folder.join(file)).expect("copied");
         }
