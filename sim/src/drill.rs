@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 use world::ZoneId;
 
 use self::own_cluster::OwnCluster;
@@ -23,13 +25,14 @@ mod parse;
 pub mod story;
 pub mod terminal;
 pub mod users;
+mod words;
 
 pub use parse::parse_for;
 
 /// Ids of the invariants that a drill may name in `must_hold`.
-pub const INVARIANTS: [&str; 26] = [
-    "I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10", "I11", "I14", "I15", "AMEND", "EXPOSURE",
-    "LIMIT", "LOAD", "OP", "PB", "QC", "QD", "QL", "RES", "RULES", "SEAL", "SKIP",
+pub const INVARIANTS: [&str; 27] = [
+    "I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10", "I11", "I14", "I15", "AMEND", "DOOR",
+    "EXPOSURE", "LIMIT", "LOAD", "OP", "PB", "QC", "QD", "QL", "RES", "RULES", "SEAL", "SKIP",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,8 +54,20 @@ impl Slots {
     }
 }
 
+/// The names by which phones know the nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Names {
+    /// One name, which leads to all nodes
+    One,
+    /// A name for each node
+    #[default]
+    Many,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setting {
+    pub names: Names,
     pub users: u32,
     /// Zone that all users go to; `None` spreads them over all zones.
     pub crowd: Option<ZoneId>,
@@ -67,6 +82,9 @@ pub struct Drill {
     /// Title, in one line.
     pub title: String,
     pub(crate) about: String,
+    /// The same in Chinese, or else in the file's only language.
+    pub title_zh: String,
+    pub(crate) about_zh: String,
     /// Seed, unless the command names another.
     pub seed: u64,
     pub(crate) must_hold: BTreeSet<String>,

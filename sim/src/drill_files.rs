@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use admin::config::Cluster;
 use admin::error::{Context, ErrorKind, OpError};
 use admin::text::nearest;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use world::disk::RealDisk;
 
 use crate::drill::own_cluster::OwnCluster;
 use crate::drill::own_event::Choice;
-use crate::drill::{Drill, parse_for};
+use crate::drill::{Drill, Names, parse_for};
 
 /// The shipped drills: each name with the text of its file.
 pub const SHIPPED: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/drills.rs"));
@@ -39,17 +39,22 @@ pub struct OwnFiles {
     /// Rehearse on the nodes and roles of this cluster.toml. No secret is read, and no node is called
     #[arg(long, value_name = "FILE", requires = "drill")]
     pub cluster: Option<PathBuf>,
+    /// Names by which phones know the nodes [default: the drill's choice, else the cluster's, else many]
+    #[arg(long, requires = "drill")]
+    pub names: Option<Names>,
 }
 
 impl OwnFiles {
     /// Returns these options as command-line arguments.
     pub fn words(&self) -> Vec<OsString> {
-        let options: [(&str, Option<OsString>); 5] = [
+        let names = self.names.and_then(|names| names.to_possible_value());
+        let options: [(&str, Option<OsString>); 6] = [
             ("--budget", self.budget.clone().map(Into::into)),
             ("--script", self.script.clone().map(Into::into)),
             ("--scheme", self.scheme.clone().map(Into::into)),
             ("--slot", self.slot.clone().map(Into::into)),
             ("--cluster", self.cluster.clone().map(Into::into)),
+            ("--names", names.map(|names| names.get_name().into())),
         ];
         let mut words = Vec::new();
         for (option, value) in options {
@@ -100,9 +105,16 @@ fn guess(name: &str) -> String {
 pub fn read(drill: &Path, own: &OwnFiles) -> Result<Drill, OpError> {
     let text = text(drill)?;
     let cluster = own.cluster.as_deref().map(read_cluster).transpose()?;
-    let parsed = parse_for(&text, cluster).map_err(|errors| {
+    let mut parsed = parse_for(&text, cluster).map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(|error| format!("{}: {error}", drill.display())).collect();
         OpError::new(ErrorKind::Invalid, lines.join("\n"))
+    })?;
+    parsed.setting.names = own.names.unwrap_or(parsed.setting.names);
+    let is_proxied = parsed.cluster.as_ref().is_some_and(|cluster| cluster.is_proxied);
+    ErrorKind::Invalid.unless(!is_proxied || parsed.setting.names == Names::Many, || {
+        "one name needs nodes that serve phones themselves, and this cluster has no [site] or is proxied: use \
+         --names many"
+            .to_owned()
     })?;
     let Some(budget) = &own.budget else { return Ok(parsed) };
     let script = own.script.as_ref().unwrap_or(budget);

@@ -4,7 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use world::NodeId;
+
 use crate::evidence::{Evidence, VoterSets};
+use crate::history::access::{AccessOp, AccessReply};
+use crate::history::doors::Part;
 use crate::history::payouts::PayoutHistory;
 use crate::history::queue::{QueueCall, QueueHistory};
 use crate::run_state::RunState;
@@ -34,6 +38,9 @@ pub fn count(shared: &RunState, schedule: &Schedule) {
     shared.count("issued-on-slow-store", issues_on_slow_store(&evidence));
     shared.count("sent-with-wall-clock-past-deadline", seemingly_late_orders(payouts));
     shared.count("delayed-with-clock-ahead", delays_with_clock_ahead(&queue.history, schedule));
+    let steps_in = evidence.doors.records.iter().filter(|change| change.part == Part::SteppedIn);
+    shared.count("zones-stepped-in", steps_in.count() as u64);
+    shared.count("opened-while-stepping-in", opens_while_stepping_in(&evidence));
     if closing.is_some() && issues.is_empty() {
         shared.happened("nobody-won");
     }
@@ -48,6 +55,17 @@ fn issues_on_slow_store(evidence: &Evidence) -> u64 {
         issues += own.filter(|issue| (probe.asked_ms..probe.answered_ms).contains(&issue.at.at_ms)).count();
     }
     issues as u64
+}
+
+/// Returns the number of opens that a zone acknowledged after it had stepped in.
+fn opens_while_stepping_in(evidence: &Evidence) -> u64 {
+    let part_of = |open: &AccessOp| {
+        let mut own =
+            evidence.doors.records.iter().filter(|change| Some(change.zone) == open.asked.map(NodeId::zone));
+        own.rfind(|change| change.seen_ms <= open.invoked.at_ms).map(|change| change.part)
+    };
+    let opens = evidence.visits.ops().iter().filter(|op| op.reply() == Some(&AccessReply::Opened));
+    opens.filter(|open| part_of(open) == Some(Part::SteppedIn)).count() as u64
 }
 
 /// Returns the number of sets of voters that groups had after their first.

@@ -1,7 +1,7 @@
 //! The simulated environment: the clock, network, disk and storage engines that production code receives.
 //!
 //! ```text
-//!   world::net    -> net.rs      turmoil's TCP, host names as addresses
+//!   world::net    -> net.rs      turmoil's TCP, host names as addresses; wires.rs decides what a dial meets
 //!   world::Clock  -> clock.rs    simulated time, each host's own error on top
 //!   world::disk   -> disk.rs     files in memory; a crash loses what was not synced
 //!   Storage       -> storage.rs  engines on backend.rs (memory, or RocksDB: rocks.rs), syncs that take time
@@ -19,3 +19,4 @@ pub mod processor;
 pub mod rocks;
 pub mod storage;
 pub mod time;
+pub mod wires;

@@ -20,6 +20,7 @@ use world::{NodeId, ZoneId};
 
 use crate::history::access::{AccessHistory, Issue, LinkHistory};
 use crate::history::conditions::Conditions;
+use crate::history::doors::Doors;
 use crate::history::kv::{KvEnd, KvHistory, Watcher};
 use crate::history::leases::LeaseLife;
 use crate::history::payouts::PayoutHistory;
@@ -59,6 +60,7 @@ pub struct Evidence {
     pub allowances: BTreeMap<usize, u32>,
     pub links: Vec<LinkHistory>,
     pub conditions: Conditions,
+    pub doors: Doors,
     pub surges: Vec<Surge>,
     /// Times at which many devices failed, and then connected again together.
     pub reconnects_ms: Vec<u64>,

@@ -11,6 +11,7 @@ use crate::schedule::{Expect, Order};
 pub mod access;
 pub mod cash;
 pub mod conditions;
+pub mod doors;
 pub mod kv;
 pub mod leases;
 pub mod payouts;
@@ -142,8 +143,6 @@ pub struct OperatorCall {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorReply {
     pub changed: bool,
-    /// True if the command was rejected at first, and repeated with `--force`.
-    pub was_forced: bool,
     /// Last line that the command printed.
     pub said: String,
 }

@@ -8,7 +8,7 @@
 //!   ops        operator.rs         deploys, steers, reconciles and refunds the event
 //!              orders.rs           runs the schedule's commands
 //!              controller.rs       commits a stale decision about a zone
-//!              auditor.rs          records claims, zones and accounts all the time
+//!              auditor.rs          records claims, zones, status and accounts all the time
 //!              publisher.rs        publishes resources, which the crowd downloads
 //!              amender.rs          amends the event, and stops sponsors
 //!              treasurer.rs        releases credits, pauses payouts, and reads the purses
@@ -16,6 +16,7 @@
 //!   bank       bank.rs             the wallet that payers pay through
 //!   crowd      crowd.rs            the demo's crowd, over HTTP or long links
 //!              listener.rs         keeps a long link, and records what the node says
+//!              one_name.rs         resolves the one name that leads to all nodes
 //!              access_recorder.rs  records its requests and their answers
 //!   apps       kv.rs queue.rs      clients that record their calls, and watchers
 //!              etcd.rs             etcd's API for them, and holders of leases
@@ -35,6 +36,7 @@ pub mod kv;
 mod listener;
 mod login_service;
 pub mod node;
+pub mod one_name;
 pub mod operator;
 pub mod orders;
 pub mod probe;

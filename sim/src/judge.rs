@@ -18,7 +18,7 @@ use crate::history::kv::KvHistory;
 use crate::knobs::{DEFAULT_ALLOWANCE, Flow, Knobs, Scenario};
 use crate::oracle::i9_island::{self, Outages};
 use crate::oracle::{
-    Findings, Verdict, allowances, amendments, bank, commands, exposures, i7_nothing_lost, i8_leases,
+    Findings, Verdict, allowances, amendments, bank, commands, doors, exposures, i7_nothing_lost, i8_leases,
     i8_replay, i8_watchers, i10_convergence, i10_survivors, i11_refused, i14_flow, i14_visits, i15_limits,
     i15_orders, i15_rest, i15_winners, limits, links, load, placement, queue_delivery, resources, rules,
     seals, skipped, stops,
@@ -36,6 +36,8 @@ pub enum Ending {
     Stuck(String),
     /// A host failed or panicked with this message.
     Broke(String),
+    /// The simulator itself failed with this message, so nothing can be judged.
+    Failed(String),
     /// A run with a mutant broke this invariant.
     Caught(Box<Verdict>),
 }
@@ -43,6 +45,7 @@ pub enum Ending {
 pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -> Vec<Verdict> {
     let mut verdicts = vec![hosts(ending)];
     match ending {
+        Ending::Failed(_) => return Vec::new(),
         Ending::Broke(_) => return verdicts,
         Ending::Caught(verdict) => return [verdicts, vec![Verdict::clone(verdict)]].concat(),
         Ending::Complete | Ending::Stuck(_) => {}
@@ -93,6 +96,7 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
     for history in [&answered, &etcd.history] {
         verdicts.push(i9_island::check(outages, history, REJOIN_MS).or_nothing_to_see());
     }
+    verdicts.push(doors::check(&evidence.doors, &evidence.conditions));
     verdicts.push(i11_refused::check(&evidence.hostile).or_nothing_to_see());
     verdicts.push(commands::check(&evidence.commands).or_nothing_to_see());
     verdicts
@@ -103,6 +107,7 @@ pub fn hosts(ending: &Ending) -> Verdict {
     match ending {
         Ending::Broke(what) => findings.violation(None, what.clone()),
         Ending::Complete | Ending::Stuck(_) | Ending::Caught(_) => findings.checked(),
+        Ending::Failed(_) => {}
     }
     findings.verdict(|_| "no host panicked and no client gave up".to_owned())
 }

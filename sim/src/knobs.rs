@@ -2,6 +2,7 @@
 //!
 //! Invariant: the same seed gives the same knobs. Draw a new knob last, so that it changes no existing one.
 
+mod drills;
 pub mod payouts;
 pub mod pinned;
 
@@ -11,14 +12,13 @@ use std::ops::RangeInclusive;
 use admin::config::Raft;
 use clap::ValueEnum;
 use rand::RngExt;
-use replica::config::ReplicaConfig;
 use world::rng::{Seed, Stream};
 use world::subject::NodeRole;
 use world::{NodeId, ZoneId};
 
 use self::payouts::Payouts;
-use crate::drill::own_event::{self, Inputs};
-use crate::drill::{Drill, Slots};
+use crate::drill::own_event::Inputs;
+use crate::drill::{Names, Slots};
 use crate::env::backend::EngineKind;
 use crate::env::storage::SyncTimes;
 use crate::topology::Topology;
@@ -54,6 +54,8 @@ pub enum Purpose {
     /// The steps of a week; 1 is added for their particulars.
     Week = 30,
     Devices = 1 << 48,
+    /// The order in which phones try the addresses of one name; the number of their first user is added.
+    Addresses = 1 << 40,
     /// Lengths of syncs; the node's number is added.
     Syncs = 100,
 }
@@ -62,12 +64,8 @@ pub fn stream(seed: u64, purpose: Purpose, number: u64) -> Stream {
     Seed::from_number(seed).stream(purpose as u64 + number)
 }
 
-/// Maximum number of users in a drill, because they all run on one simulated host.
-const DRILL_USERS_MAX: u64 = 60;
 /// Calls that the crowd has under way at once.
 const CROWD_WORKERS: usize = 6;
-/// The same in an operator's own event, where users who wait for a lost zone must not hold up the others.
-const OWN_CROWD_WORKERS: usize = 36;
 /// Limit of the queue that no run reaches.
 const HIGH_WATER_FAR: u64 = 10_000_000;
 /// One seed in this many has several nodes a zone.
@@ -215,6 +213,11 @@ pub struct Knobs {
     /// True if the queue's window, a settler's batch and a payer's shard are so small that the run's load exceeds
     /// them, as a large event exceeds the real ones.
     pub is_narrow: bool,
+    /// True if each user has a phone of their own, and `hongbao status` is recorded for a report.
+    pub is_drill: bool,
+    pub names: Names,
+    /// True if the nodes have no site port, as behind an operator's own proxy.
+    pub is_proxied: bool,
 }
 
 /// Chooses [`Knobs::is_narrow`].
@@ -307,6 +310,9 @@ impl Knobs {
             batches_from_ms: None,
             steady_opens: false,
             is_narrow: false,
+            is_drill: false,
+            names: Names::Many,
+            is_proxied: false,
         }
     }
 
@@ -413,51 +419,6 @@ impl Knobs {
         let end_ms = self.safety_ms + LAST_SLOT_ENDS_AFTER_MS;
         let length_ms = (end_ms - SET_SLOTS_FROM_MS) / u64::from(self.slots) - SET_SLOTS_GAP_MS;
         Slots { first_ms: SET_SLOTS_FROM_MS, length_ms, gap_ms: SET_SLOTS_GAP_MS, count: self.slots }
-    }
-
-    /// Returns the knobs of a drill: an event of the drill's size and slots, the rest from the seed.
-    pub(crate) fn of_drill(seed: u64, drill: &Drill) -> Knobs {
-        let setting = &drill.setting;
-        let slots = setting.slots;
-        let mut knobs = Knobs {
-            scenario: Scenario::Event,
-            topology: drill.topology.clone(),
-            // Enough packets for slots that are longer than those of a seed.
-            packets: [200, 150, 100],
-            claims_per_user: DRILL_CLAIMS,
-            slots: slots.count,
-            users: u64::from(setting.users).clamp(1, DRILL_USERS_MAX),
-            safety_ms: setting.ends_ms,
-            slots_at: Some(slots),
-            crowd_at: setting.crowd,
-            amended: drill.schedule.amends(),
-            stops_sponsors: drill.schedule.stops(),
-            ..Knobs::without_features(seed)
-        };
-        knobs.take_own(drill);
-        knobs
-    }
-
-    /// Takes over the operator's event and cluster. With either, nodes run with their real settings.
-    fn take_own(&mut self, drill: &Drill) {
-        if drill.event.is_some() || drill.cluster.is_some() {
-            let replica = ReplicaConfig::default();
-            self.raft = Raft::default();
-            self.snapshot_every = replica.snapshot_every_entries;
-            self.keep_entries = replica.keep_entries;
-            self.high_water = HIGH_WATER_FAR;
-        }
-        if let Some(event) = &drill.event {
-            self.own_event = Some(event.inputs.clone());
-            self.users = event.scale.simulated_users;
-            self.shakes_per_second = own_event::SHAKES_PER_SECOND;
-            self.crowd_workers = OWN_CROWD_WORKERS;
-        }
-        if let Some(cluster) = &drill.cluster {
-            self.raft = cluster.raft;
-            self.data_groups = cluster.scale.simulated_data_groups;
-            self.partitions = cluster.scale.simulated_partitions;
-        }
     }
 }
 

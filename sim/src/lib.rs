@@ -45,6 +45,7 @@ mod week;
 
 pub use drill::Drill;
 pub use drill::html::page as report_page;
+pub use drill::terminal::report as report_text;
 pub use env::rocks::Scratch;
 pub use env::time;
 pub use judge::clients as judge_clients;

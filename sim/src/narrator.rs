@@ -27,8 +27,9 @@ pub(crate) fn story(drill: &Drill, seed: u64, stage: &Stage, end_ms: u64) -> Sto
         releases.extend(story.slots.iter().zip(planned).map(|(band, slot)| release(band, slot.count)));
     }
     story.commands(&evidence.commands);
+    story.observe(drill, &evidence.doors);
     story.users = Users::of(&evidence.visits, &releases);
-    story.steps = advice::steps(drill, &evidence.commands, &story.spells);
+    story.steps = advice::steps(drill, &evidence.commands);
     if let Some(closing) = &evidence.closing {
         let build = stage.shared.editions.get(closing.edition);
         let finished = Finished {

@@ -4,6 +4,7 @@
 //! fault phase. Faults are counted here; their effects are counted where they occur (`RunState::happened`).
 
 mod links;
+mod looks;
 mod on_disks;
 mod play;
 

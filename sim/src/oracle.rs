@@ -11,6 +11,7 @@ pub mod allowances;
 pub mod amendments;
 pub mod bank;
 pub mod commands;
+pub mod doors;
 pub mod exposures;
 pub mod holds;
 pub mod i10_convergence;

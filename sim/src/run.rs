@@ -9,23 +9,23 @@
 //!
 //! Invariant: everything in the summary except the real times follows from the seed.
 
+mod panics;
 mod weeks;
 
-use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use admin::error::{Context, ErrorKind, OpError};
 use admin::money::payout::CLOCK_MARGIN;
-use parking_lot::Mutex;
 use rustix::time::ClockId;
 use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::manifest::FileEntry;
 
+pub use self::panics::Panic;
+use self::panics::guarded;
 pub use self::weeks::week_steps;
 pub use crate::deviations::Deviations;
 use crate::drill::Drill;
@@ -58,8 +58,6 @@ const HUNT_EVERY_MS: u64 = 500;
 const FAULTS_FROM_MS: u64 = 1_500;
 /// Simulated milliseconds that the run of this process has reached; read by a watchdog.
 pub static REACHED_MS: AtomicU64 = AtomicU64::new(0);
-/// Start of the line that a run prints to its error output at the first panic.
-pub const FIRST_PANIC: &str = "the first panic";
 
 /// Options of a run. The seed decides the rest.
 #[derive(Clone, Debug, Default)]
@@ -100,6 +98,9 @@ pub struct Summary {
     pub invariants: Vec<Verdict>,
     /// True if every invariant held that must hold.
     pub ok: bool,
+    /// The reason why the simulator itself failed. The run then has no verdicts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub simulator_failure: Option<String>,
     pub trace: String,
     pub trace_lines: u64,
     pub replay: String,
@@ -153,6 +154,10 @@ fn run_with_faults(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let hunted = options.what.mutant.is_some();
     let ending = guarded(|| drive(&mut stage, &knobs, &mut nemesis, hunted));
     let simulated_ms = u64::try_from(stage.sim.elapsed().as_millis()).unwrap_or(u64::MAX);
+    if matches!(ending, Ending::Failed(_)) {
+        std::mem::forget(stage);
+        return Ok(Summary { simulated_ms, ..unjudged(seed, options, ending) });
+    }
     let invariants = judge::judge(&stage, &knobs, &ending, &nemesis.outages);
     let must = |verdict: &&Verdict| options.drill.as_ref().is_none_or(|drill| drill.wants(&verdict.id));
     let ok = invariants.iter().filter(must).all(|verdict| verdict.held);
@@ -230,18 +235,28 @@ fn knobs(seed: u64, options: &Options) -> Knobs {
 pub fn stalled(seed: u64, options: &Options) -> Summary {
     let simulated_ms = REACHED_MS.load(Ordering::Relaxed);
     let stands = format!("simulated time stalled at {simulated_ms} ms: a host is in a busy loop");
-    Summary { simulated_ms, cpu_ms: cpu_ms(), ..unjudged(seed, options, stands) }
+    Summary { simulated_ms, cpu_ms: cpu_ms(), ..unjudged(seed, options, Ending::Broke(stands)) }
 }
 
-/// Returns the summary of a run that ended without verdicts, which counts as a failure.
-pub fn unjudged(seed: u64, options: &Options, why: String) -> Summary {
+/// Returns the summary of a run whose process died, after its first `panic` or else for the reason `why`.
+pub fn died(seed: u64, options: &Options, panic: Option<&Panic>, why: String) -> Summary {
+    unjudged(seed, options, panic.map_or(Ending::Failed(why), Panic::ending))
+}
+
+/// Returns the summary of a run that ended before its evidence could be judged.
+fn unjudged(seed: u64, options: &Options, ending: Ending) -> Summary {
     let knobs = knobs(seed, options);
+    let (invariants, simulator_failure) = match ending {
+        Ending::Failed(why) => (Vec::new(), Some(why)),
+        ending => (vec![judge::hosts(&ending)], None),
+    };
     Summary {
         seed,
         scenario: knobs.scenario.name().to_owned(),
         engine: knobs.engine.to_string(),
         nodes: knobs.topology.nodes().len(),
-        invariants: vec![judge::hosts(&Ending::Broke(why))],
+        invariants,
+        simulator_failure,
         replay: options.what.replay(seed),
         ..Summary::default()
     }
@@ -288,33 +303,6 @@ fn plan(seed: u64, knobs: &Knobs, options: &Options) -> Result<(Vec<Class>, Sche
     Ok((mix.into_keys().collect(), schedule))
 }
 
-/// Runs the driver and turns the first panic into an ending: later ones follow from it.
-fn guarded(drive: impl FnOnce() -> Ending) -> Ending {
-    let first: Arc<Mutex<Option<String>>> = Arc::default();
-    let seen = Arc::clone(&first);
-    std::panic::set_hook(Box::new(move |panic| {
-        let mut first = seen.lock();
-        if first.is_some() {
-            return;
-        }
-        let place = panic.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
-        let panic = format!("panic at {place}: {}", panic.payload_as_str().unwrap_or("no message"));
-        // At once: what is dropped after it may panic again, and that ends the process.
-        eprintln!("{FIRST_PANIC}, at {} ms: {panic}", time::elapsed_ms());
-        let stack = Backtrace::capture();
-        if stack.status() == BacktraceStatus::Captured {
-            eprintln!("{stack}");
-        }
-        *first = Some(panic);
-    }));
-    let driven = catch_unwind(AssertUnwindSafe(drive));
-    match (first.lock().take(), driven) {
-        (Some(panic), _) => Ending::Broke(panic),
-        (None, Ok(ending)) => ending,
-        (None, Err(_)) => Ending::Broke("a panic outside any host".to_owned()),
-    }
-}
-
 /// Steps the simulation through all phases. With `hunted` it ends at the first broken invariant.
 fn drive(stage: &mut Stage, knobs: &Knobs, nemesis: &mut Nemesis, hunted: bool) -> Ending {
     let shared = Arc::clone(&stage.shared);
@@ -341,6 +329,8 @@ fn drive(stage: &mut Stage, knobs: &Knobs, nemesis: &mut Nemesis, hunted: bool) 
         look_at_ms = now_ms + LOOK_EVERY_MS;
         convergence::record_survivors(stage, now_ms);
         convergence::record_voters(stage, now_ms);
+        let look = nemesis.look(stage);
+        shared.evidence().doors.looks.push(look);
         if knobs.flow.is_some() {
             record_ticket_files(stage, now_ms);
         }

@@ -7,6 +7,7 @@ use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
 use ticket::id::KeyId;
+use world::text::Language;
 use world::{NodeId, ZoneId};
 
 use crate::topology::Topology;
@@ -278,6 +279,12 @@ pub fn list<T: Display>(items: &[T]) -> String {
         Some((only, [])) => only.clone(),
         Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
     }
+}
+
+/// Formats a list in a language.
+pub fn list_in<T: Display>(items: &[T], language: Language) -> String {
+    let words: Vec<String> = items.iter().map(ToString::to_string).collect();
+    language.pick(list(items), words.join("、"))
 }
 
 #[cfg(test)]

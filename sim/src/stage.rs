@@ -11,7 +11,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use admin::clients;
 use admin::config::{CONTROL_GROUP, QUEUE_GROUPS_FROM, SYSTEM_GROUP};
-use admin::config::{Cluster, GroupList, Kv as KvShape, Listeners, Node, Queue as QueueShape};
+use admin::config::{
+    Cluster, GroupList, Kv as KvShape, Listeners, Node, Queue as QueueShape, Site as SiteTable,
+};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError};
 use admin::event::distribute::BuildDir;
@@ -28,13 +30,16 @@ use tokio::task::JoinHandle;
 use world::background::spawn;
 use world::{GroupId, NodeId};
 
+use crate::drill::Names;
 use crate::editions::KnownEdition;
 use crate::env::clock::SimClock;
 use crate::env::disk::SimDisk;
 use crate::env::net::sim_net;
+use crate::env::processor::{EDGE_PORT, LINK_PORT};
 use crate::env::rocks::Scratch;
 use crate::env::storage::SimStorage;
 use crate::env::time::EPOCH_MS;
+use crate::env::wires::on_host;
 use crate::event::{HISTORY_KEY, Minted, orders, resource_key, terms, write_tree};
 use crate::host::auditor;
 use crate::host::controller::{self, ControllerTask};
@@ -44,6 +49,7 @@ use crate::host::etcd::lease::LeaseHolder;
 use crate::host::hostile::HostileClient;
 use crate::host::kv::{KvClient, KvWatcher, Native, final_scan};
 use crate::host::node::{DATA_DIR, Site};
+use crate::host::one_name::NAME;
 use crate::host::operator::{Amender, Tools, mover};
 use crate::host::orders::{Given, obey};
 use crate::host::queue::{Line, QueueClient, count};
@@ -103,7 +109,7 @@ impl Stage {
         }
         let needs_stale = Kind::DamageTicketFile(TicketDamage::StaleBuild);
         let stale = schedule.faults.iter().any(|fault| fault.kind == needs_stale).then(other).transpose()?;
-        let cluster = cluster(knobs, &nodes, &minted.session_key);
+        let cluster = Cluster { site: site(knobs), ..cluster(knobs, &nodes, &minted.session_key) };
         cluster.validate().map_err(|wrong| OpError::new(ErrorKind::Invalid, wrong))?;
         let setup = Arc::new(Setup { seed, knobs: knobs.clone(), cluster, shared: Arc::default() });
         let mut sim = simulation(seed, knobs, TICK);
@@ -135,10 +141,11 @@ impl Stage {
         let (orders, given) = mpsc::unbounded_channel();
         let (tasks, told) = mpsc::unbounded_channel();
         setup.add_operator(&mut sim, (builds, amender), given, told)?;
-        sim.client(BANK, bank::run(Arc::clone(&shared), stream(seed, Purpose::Bank, 0)).boxed_local());
+        let wallet = bank::run(Arc::clone(&shared), stream(seed, Purpose::Bank, 0));
+        sim.client(BANK, on_host(BANK, wallet.boxed_local()));
         setup.add_crowd(&mut sim, minted.session_key.clone());
         let apps = Arc::clone(&setup);
-        sim.client(APPS, async move { Ok(apps.run_apps().await?) }.boxed_local());
+        sim.client(APPS, on_host(APPS, async move { Ok(apps.run_apps().await?) }.boxed_local()));
         let voters = sites.iter().filter(|site| knobs.topology.is_voter(site.id)).cloned().collect();
         Ok(Stage {
             sim,
@@ -185,8 +192,8 @@ pub(crate) fn cluster(knobs: &Knobs, nodes: &[NodeId], session_key: &SigningKey)
         listen_ports: Default::default(),
         raft: format!("{id}:7005"),
         peers: format!("{id}:7000"),
-        edge: format!("{id}:7001"),
-        link: Some(format!("{id}:7002")),
+        edge: format!("{id}:{EDGE_PORT}"),
+        link: Some(format!("{id}:{LINK_PORT}")),
         admin: format!("{id}:7003"),
         etcd: format!("{id}:2379"),
         wrap_command: None,
@@ -210,9 +217,19 @@ pub(crate) fn cluster(knobs: &Knobs, nodes: &[NodeId], session_key: &SigningKey)
         office: None,
         backup: None,
         install: None,
+        site: None,
         first_start: None,
         skipped: Vec::new(),
     }
+}
+
+/// Returns `[site]` as `cluster init` writes it.
+fn site(knobs: &Knobs) -> Option<SiteTable> {
+    let address = |host: &str| host.parse().expect("a host's name");
+    let issuers = knobs.topology.nodes().into_iter().filter(|node| knobs.topology.is_issuer(*node));
+    let named = issuers.filter(|_| knobs.names == Names::Many).map(|node| (node, address(&node.to_string())));
+    let site = SiteTable { shared: vec![address(NAME)], nodes: named.collect(), ..SiteTable::default() };
+    (!knobs.is_proxied).then_some(site)
 }
 
 /// Returns `[payout]`. Nodes are handed a client of the bank, so its secret is never read.
@@ -244,7 +261,7 @@ impl Setup {
         sim.host(site.name(), move || {
             let setup = Arc::clone(&setup);
             let site = Arc::clone(&runs);
-            async move {
+            on_host(site.name(), async move {
                 if setup.knobs.scenario == Scenario::Event && setup.knobs.topology.is_issuer(site.id) {
                     let Knobs { flow, steered, stops_sponsors, .. } = setup.knobs;
                     let always = flow.is_some() || steered || stops_sponsors;
@@ -252,7 +269,7 @@ impl Setup {
                     spawn(Box::pin(probe::run(Arc::clone(&site), setup.kv_near(site.id), shared, always)));
                 }
                 site.run().await
-            }
+            })
         });
     }
 
@@ -283,6 +300,9 @@ impl Setup {
             let queue = setup.queue_near(near)?;
             spawn(Box::pin(auditor::watch(clients::kv(cluster, &sim_net(), Some(near)), Arc::clone(shared))));
             spawn(Box::pin(auditor::keep_accounts(setup.kv_near(near), Arc::clone(shared))));
+            if knobs.is_drill {
+                spawn(Box::pin(auditor::keep_statuses(Arc::clone(&connected), Arc::clone(shared))));
+            }
             let clock = Arc::new(SimClock::default());
             let shared = Arc::clone(shared);
             let knobs = knobs.clone();
@@ -299,7 +319,7 @@ impl Setup {
             // Later orders are still carried out.
             std::future::pending().await
         };
-        sim.client(OPERATOR, run.boxed_local());
+        sim.client(OPERATOR, on_host(OPERATOR, run.boxed_local()));
         Ok(())
     }
 
@@ -315,10 +335,8 @@ impl Setup {
         let knobs = knobs.clone();
         let audience = cluster.name.clone();
         let shared = Arc::clone(shared);
-        sim.client(
-            CROWD,
-            CrowdHost { seed: *seed, knobs, nodes, machines, session_key, audience, shared }.run(),
-        );
+        let crowd = CrowdHost { seed: *seed, knobs, nodes, machines, session_key, audience, shared };
+        sim.client(CROWD, on_host(CROWD, crowd.run()));
     }
 
     /// Returns the voter that the client with this number is close to.

@@ -145,6 +145,8 @@ const DRILLS: &[(&str, Effects)] = &[
     ("bank-pays-silently.toml", &[("bank-paid-silently", 1), ("bank-reported-twice", 1)]),
     ("blackout.toml", &[("unsynced-writes-lost", 1)]),
     ("crowd-in-one-zone.toml", &[("slots-given-out", 2)]),
+    ("forgotten-failover.toml", &[("zones-stepped-in", 1), ("opened-while-stepping-in", 10)]),
+    ("half-alive-zone.toml", &[("failover-advised", 1)]),
     ("key-leak.toml", &[("operator", 1)]),
     ("late-sponsor.toml", &[("amended-leave", 1), ("amended-join", 1), ("amendments-undone", 1)]),
     ("late-start.toml", &[("slots-given-out", 2)]),
@@ -154,7 +156,7 @@ const DRILLS: &[(&str, Effects)] = &[
     // Four fifths of what the processor can do in these ten seconds, onset included.
     ("surge.toml", &[("burst-shakes", 16_000), ("burst-opens", 10)]),
     ("zone-dead-before-start.toml", &[("slots-given-out", 2)]),
-    ("zone-lost-with-nodes-down.toml", &[("failover-advised", 1), ("restored-with-nodes-down", 1)]),
+    ("zone-lost-with-nodes-down.toml", &[("restore-advised", 1), ("restored-with-nodes-down", 1)]),
 ];
 
 fn run(words: &str, least: Effects) -> Run {
@@ -249,7 +251,26 @@ fn every_shipped_drill_is_played_and_holds() {
 fn the_drill_that_kills_a_zone_holds() {
     let drill = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/drills/zone-kill.toml");
     let words = ["drill", "run", drill].map(str::to_owned);
-    check(vec![(words.into(), &[("power-cut", 1), ("operator", 2)])]);
+    check(vec![(words.into(), &[("power-cut", 1)])]);
+}
+
+#[test]
+fn behind_one_name_too_users_leave_a_zone_that_is_cut_off() {
+    let summary = play(&run("drill run zone-cut-off --names one", &[("partition", 1)]));
+    let summary = summary.expect("the drill holds");
+    let users = &summary["users"];
+    assert_eq!(users["opens"]["failed"], 0, "{users}");
+    assert_eq!(users["zones"].as_array().map(Vec::len), Some(3), "{users}");
+    assert!(users["opens"]["longest_ms"].as_u64() < Some(3_000), "{users}");
+    let spells = summary["zones"].as_array().expect("spells");
+    let mut unwell = spells.iter().filter(|spell| spell["condition"] != "serving").peekable();
+    assert!(unwell.peek().is_some() && unwell.all(|spell| spell["zone"] == "b"), "{spells:?}");
+}
+
+#[test]
+#[ignore = "long: ten simulated minutes"]
+fn a_partition_of_ten_minutes_holds_every_invariant() {
+    check(vec![run("drill run long-partition.toml", &[])]);
 }
 
 #[test]

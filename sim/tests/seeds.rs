@@ -60,17 +60,19 @@ fn a_broken_invariant_ends_with_exit_code_11_and_the_command_that_repeats_it() {
 }
 
 #[test]
-fn a_seed_that_ends_without_a_verdict_is_a_broken_one_and_has_its_line() {
+fn a_seed_whose_process_is_killed_is_a_failure_of_the_simulator_and_has_its_line() {
     // Such a run needs minutes. The kernel kills it after a second of processor time.
     let large = "--nodes-per-zone 50";
     let starved = format!("ulimit -t 1; exec {PROGRAM} run --seed 1 --seeds 2 {large} --jobs 1 -o json");
-    let (out, said) = run(&starved, 11);
+    let (out, said) = run(&starved, 13);
+    assert!(said.contains("the simulator itself failed in these seeds: 1 2"), "{said}");
+    assert!(!said.contains("broken"), "{said}");
     assert_eq!(out.lines().count(), 2, "one object a seed: {said}");
     for (line, seed) in out.lines().zip(1..) {
         let summary: serde_json::Value = serde_json::from_str(line).expect("JSON");
         assert_eq!(summary["ok"], false, "{said}");
         assert_eq!(summary["replay"], format!("hongbao-sim run --seed {seed} {large}"), "{said}");
-        let why = summary["invariants"][0]["detail"].as_str().expect("a sentence");
+        let why = summary["simulator_failure"].as_str().expect("a sentence");
         assert!(why.contains("SIGKILL"), "{said}");
     }
 }

@@ -4,16 +4,15 @@ use std::process::Command;
 
 use admin::config::Cluster;
 use sim::drill::own_cluster::OwnCluster;
-use sim::drill::story::Story;
 use sim::drill::{Drill, advice, parse_for};
 use sim::history::{Moments, OPERATOR_CLIENT, OperatorCall, OperatorHistory, OperatorReply, Outcome};
 
-/// Zone b is down throughout. Every order occurs, and every class of faults that has a command of its own.
+/// Zone b is slow throughout. Every order occurs, and every class of faults that has a command of its own.
 /// The advice adds the zone's restore.
 const DRILL: &str = r#"
     title = "T"
     fault = [
-        { at = "0 s", kind = "power-cut", where = ["b"] },
+        { at = "0 s", kind = "slow-disk", where = ["b"], amount = 900 },
         { at = "0 s", kind = "bank-fault", how = "outage", amount = 1 },
         { at = "0 s", kind = "stop-settlers", where = ["b"] },
         { at = "0 s", kind = "clock-jump", where = ["b"], amount = 1 },
@@ -48,14 +47,14 @@ fn cluster() -> Cluster {
     toml::from_str(&text).expect("a cluster")
 }
 
-/// Returns a history in which each of the drill's commands succeeded with `--force`.
-fn all_forced(drill: &Drill) -> OperatorHistory {
+/// Returns a history in which each of the drill's commands succeeded.
+fn all_done(drill: &Drill) -> OperatorHistory {
     let mut moments = Moments::default();
     let mut history = OperatorHistory::default();
     for command in &drill.schedule.commands {
         let call = OperatorCall { order: command.order, expect: command.expect };
         let number = history.invoke(moments.next(command.at_ms), OPERATOR_CLIENT, None, call);
-        let reply = OperatorReply { changed: true, was_forced: true, said: String::new() };
+        let reply = OperatorReply { changed: true, said: String::new() };
         history.finish(moments.next(command.at_ms), number, Outcome::Done(reply));
     }
     history
@@ -65,8 +64,7 @@ fn all_forced(drill: &Drill) -> OperatorHistory {
 fn a_shell_and_the_real_command_line_accept_every_command() {
     let own = OwnCluster::new(&cluster(), CLUSTER_FILE.to_owned()).expect("a cluster");
     let drill = parse_for(DRILL, Some(own)).expect("a drill");
-    let story = Story::new(&drill, drill.seed, drill.length_ms());
-    let steps = advice::steps(&drill, &all_forced(&drill), &story.spells);
+    let steps = advice::steps(&drill, &all_done(&drill));
     assert_eq!(steps.len(), 16, "{steps:#?}");
     for step in steps {
         let line = step.command;

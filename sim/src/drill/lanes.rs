@@ -1,36 +1,59 @@
-//! Derives the condition of each zone over time from the schedule's faults.
+//! Derives each zone's condition over time from what `hongbao status` showed, and the times in which it was closed.
 //!
-//! Invariant: a zone's intervals (spells) cover the whole run without gaps.
+//! Invariant: a zone's spells cover the whole run without gaps.
 
-use std::collections::BTreeSet;
+use std::ops::Range;
 
+use admin::api::{Judgement, ZoneHealth};
 use serde::{Deserialize, Serialize};
-use world::{NodeId, ZoneId};
+use world::ZoneId;
+use world::text::Language;
 
-use crate::schedule::fault::Aim;
-use crate::schedule::{Fault, Scene, Schedule};
+use crate::history::doors::{Door, Look, Status};
+
+/// A shorter spell of a zone whose nodes all answer is an election, which no operator sees.
+const SPELL_MIN_MS: u64 = 2_000;
 
 /// Condition of a zone, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
-    Up,
-    /// A node or a link is down, a disk slow, a clock wrong.
+    Serving,
+    HalfAlive,
     Degraded,
-    /// The zone reaches no other zone, or no other zone reaches it.
-    Island,
-    /// None of its nodes runs.
-    Down,
+    Lost,
 }
 
 impl Condition {
-    /// Returns the condition's name in reports.
-    pub fn name(self) -> &'static str {
+    pub const ALL: [Condition; 4] =
+        [Condition::Serving, Condition::HalfAlive, Condition::Degraded, Condition::Lost];
+
+    fn of(judgement: &Judgement) -> Condition {
+        match judgement.health {
+            _ if judgement.symptom.is_some() => Condition::HalfAlive,
+            ZoneHealth::Serving => Condition::Serving,
+            ZoneHealth::Degraded => Condition::Degraded,
+            ZoneHealth::Lost => Condition::Lost,
+        }
+    }
+
+    /// Returns the word that `hongbao status` has for it.
+    pub fn word(self, language: Language) -> &'static str {
         match self {
-            Condition::Up => "up",
-            Condition::Degraded => "degraded",
-            Condition::Island => "island",
-            Condition::Down => "down",
+            Condition::Serving => language.pick("serving", "正常"),
+            Condition::HalfAlive => language.pick("half alive", "时好时坏"),
+            Condition::Degraded => language.pick("degraded", "部分正常"),
+            Condition::Lost => language.pick("lost", "已失效"),
+        }
+    }
+
+    /// Returns its letter in the terminal, and its class in the page.
+    pub fn shown(self) -> (char, &'static str) {
+        match self {
+            Condition::Serving => ('=', "serving"),
+            Condition::HalfAlive => ('~', "half-alive"),
+            Condition::Degraded => ('-', "degraded"),
+            Condition::Lost => ('#', "lost"),
         }
     }
 }
@@ -44,112 +67,93 @@ pub struct Spell {
     pub condition: Condition,
 }
 
-/// Returns the spells of all zones until `end_ms`, zone by zone.
-pub fn lanes(schedule: &Schedule, scene: &Scene, end_ms: u64) -> Vec<Spell> {
-    let ends = schedule.faults.iter().flat_map(|fault| [fault.from_ms, fault.to_ms]);
-    let moments: BTreeSet<u64> = ends.chain([0, end_ms]).filter(|at_ms| *at_ms <= end_ms).collect();
-    let mut spells: Vec<Spell> = Vec::new();
-    for zone in scene.zones() {
-        for (from_ms, to_ms) in moments.iter().copied().zip(moments.iter().copied().skip(1)) {
-            let goes_on = |fault: &&Fault| fault.from_ms <= from_ms && from_ms < fault.to_ms;
-            let faults: Vec<&Fault> = schedule.faults.iter().filter(goes_on).collect();
-            let condition = condition(zone, scene, &faults);
-            match spells.last_mut() {
-                Some(last) if last.zone == zone && last.condition == condition => last.to_ms = to_ms,
-                _ => spells.push(Spell { zone, from_ms, to_ms, condition }),
-            }
+/// Returns the spells of a zone until `end_ms`. The time in which a new cluster forms its groups counts as serving.
+pub fn spells(zone: ZoneId, statuses: &[Status], faults_ms: &[Range<u64>], end_ms: u64) -> Vec<Spell> {
+    let judged = statuses.iter().filter(|status| status.at_ms < end_ms);
+    let seen = judged.filter_map(|status| Some((status.at_ms, Condition::of(status.zones.get(&zone)?))));
+    let is_struck = |at_ms: u64| faults_ms.iter().any(|fault_ms| fault_ms.contains(&at_ms));
+    let mut seen: Vec<(u64, Condition)> = seen
+        .skip_while(|(at_ms, condition)| *condition != Condition::Serving && !is_struck(*at_ms))
+        .collect();
+    seen.dedup_by_key(|(_, condition)| *condition);
+
+    let mut spells = vec![Spell { zone, from_ms: 0, to_ms: end_ms, condition: Condition::Serving }];
+    let ends_ms = seen.iter().skip(1).map(|(at_ms, _)| *at_ms).chain([end_ms]);
+    for ((from_ms, condition), to_ms) in seen.iter().copied().zip(ends_ms) {
+        let is_certain =
+            condition == Condition::Serving || (condition == Condition::Lost && is_struck(from_ms));
+        let last = spells.last_mut().expect("the first spell stays");
+        if last.condition != condition && (is_certain || from_ms + SPELL_MIN_MS <= to_ms) {
+            last.to_ms = from_ms;
+            spells.push(Spell { zone, from_ms, to_ms: end_ms, condition });
         }
     }
     spells
 }
 
-fn condition(zone: ZoneId, scene: &Scene, faults: &[&Fault]) -> Condition {
-    let (own, others): (Vec<NodeId>, Vec<NodeId>) =
-        scene.nodes.iter().copied().partition(|node| node.zone() == zone);
-    if own.iter().all(|node| faults.iter().any(|fault| fault.stops(*node))) {
-        return Condition::Down;
+/// Returns the times in which nodes of a zone ran, and none of them took users.
+pub fn closures(zone: ZoneId, looks: &[Look], end_ms: u64) -> Vec<Range<u64>> {
+    let mut closures = Vec::new();
+    let mut since_ms = None;
+    for look in looks {
+        let own = look.nodes.iter().filter(|own| own.node.zone() == zone);
+        let doors: Vec<Door> = own.filter_map(|own| own.door).collect();
+        if !doors.is_empty() && doors.iter().all(|door| *door == Door::Closed) {
+            since_ms.get_or_insert(look.at_ms);
+        } else if !doors.is_empty() {
+            closures.extend(since_ms.take().map(|from_ms| from_ms..look.at_ms));
+        }
     }
-    let passes = |from: NodeId, to: NodeId| !faults.iter().any(|fault| fault.cuts(from, to));
-    let leaves = own.iter().any(|node| others.iter().any(|other| passes(*node, *other)));
-    let enters = own.iter().any(|node| others.iter().any(|other| passes(*other, *node)));
-    if !others.is_empty() && (!leaves || !enters) {
-        return Condition::Island;
-    }
-    let ails = |node: &NodeId| {
-        faults.iter().any(|fault| match fault.kind.row().aim {
-            Aim::Nodes | Aim::Pair => fault.hits(*node),
-            Aim::Links => fault.hits(*node) || fault.faces(*node),
-            Aim::All | Aim::Zone => false,
-        })
-    };
-    if own.iter().any(ails) { Condition::Degraded } else { Condition::Up }
+    closures.extend(since_ms.map(|from_ms| from_ms..end_ms));
+    closures
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::derive::{derive, mix};
-    use crate::schedule::{Class, Kind};
-    use crate::topology::Topology;
+    use crate::oracle::testing::node;
 
-    /// Places are written with spaces between them.
-    fn fault(kind: Kind, (from_ms, to_ms): (u64, u64), place: &str, and: &str) -> Fault {
-        let places =
-            |text: &str| text.split_whitespace().map(|place| place.parse().expect("a place")).collect();
-        Fault { from_ms, to_ms, kind, place: places(place), and: places(and), amount: 0 }
-    }
-
-    fn check(faults: Vec<Fault>, expected: &str) {
-        let schedule = Schedule { faults, commands: Vec::new() };
-        let shown: Vec<String> = lanes(&schedule, &Scene::new(&Topology::uniform(1), 900, Vec::new()), 1_000)
-            .iter()
-            .map(|spell| format!("{} {}-{} {:?}", spell.zone, spell.from_ms, spell.to_ms, spell.condition))
-            .collect();
-        assert_eq!(shown.join(", "), expected);
-    }
-
-    #[test]
-    fn a_lost_zone_is_down_until_it_returns_and_a_paused_one_degraded() {
-        check(
-            vec![fault(Kind::PowerCut, (100, 300), "b", ""), fault(Kind::Pause, (50, 75), "c1", "")],
-            "a 0-1000 Up, b 0-100 Up, b 100-300 Down, b 300-1000 Up, \
-             c 0-50 Up, c 50-75 Degraded, c 75-1000 Up",
-        );
+    /// Returns the spells of a zone that a fault strikes from 4 s to 6 s, and that has these letters, one a second.
+    fn shown(letters: &str) -> String {
+        let zone = node("b1").zone();
+        let status = |(second, letter): (u64, char)| {
+            let health = match letter {
+                '=' => ZoneHealth::Serving,
+                '-' => ZoneHealth::Degraded,
+                _ => ZoneHealth::Lost,
+            };
+            Status {
+                at_ms: second * 1_000,
+                zones: [(zone, Judgement { health, ..Judgement::default() })].into(),
+            }
+        };
+        let statuses: Vec<Status> = (0..).zip(letters.chars()).map(status).collect();
+        let struck_ms = 4_000..6_000;
+        let spells = spells(zone, &statuses, &[struck_ms], statuses.len() as u64 * 1_000);
+        let seconds = |spell: &Spell| usize::try_from((spell.to_ms - spell.from_ms) / 1_000).expect("a few");
+        spells.iter().map(|spell| spell.condition.shown().0.to_string().repeat(seconds(spell))).collect()
     }
 
     #[test]
-    fn two_links_down_make_an_island_and_one_does_not() {
-        let cut = |from_ms, other| fault(Kind::Partition, (from_ms, 400), "b", other);
-        check(
-            vec![cut(100, "a"), cut(200, "c")],
-            "a 0-100 Up, a 100-400 Degraded, a 400-1000 Up, \
-             b 0-100 Up, b 100-200 Degraded, b 200-400 Island, b 400-1000 Up, \
-             c 0-200 Up, c 200-400 Degraded, c 400-1000 Up",
-        );
-        check(
-            vec![fault(Kind::OneWay, (100, 400), "b", "")],
-            "a 0-100 Up, a 100-400 Degraded, a 400-1000 Up, b 0-100 Up, b 100-400 Island, b 400-1000 Up, \
-             c 0-100 Up, c 100-400 Degraded, c 400-1000 Up",
-        );
-    }
-
-    #[test]
-    fn spells_follow_each_other_whatever_happens() {
-        let scene = Scene::new(&Topology::uniform(2), 40_000, Vec::new());
-        for seed in 0..300 {
-            let schedule = derive(seed, &scene, 1_000, &mix(seed, Class::ALL));
-            let spells = lanes(&schedule, &scene, 50_000);
-            for own in scene.zones() {
-                let mut at = 0;
-                for spell in spells.iter().filter(|spell| spell.zone == own) {
-                    assert!(spell.from_ms == at, "seed {seed}: {spells:?}");
-                    assert!(spell.from_ms < spell.to_ms, "seed {seed}: {spells:?}");
-                    at = spell.to_ms;
-                }
-                assert_eq!(at, 50_000, "seed {seed}");
-                let last = spells.iter().rfind(|spell| spell.zone == own).map(|spell| spell.condition);
-                assert_eq!(last, Some(Condition::Up), "seed {seed}: not healed at the end");
+    fn each_condition_has_the_word_of_status() {
+        let of = |health, symptom| Judgement { health, symptom, ..Judgement::default() };
+        let healths = [ZoneHealth::Serving, ZoneHealth::Degraded, ZoneHealth::Lost];
+        let half_alive = of(ZoneHealth::Serving, Some(admin::api::activity::Symptom::Slow));
+        for judgement in healths.map(|health| of(health, None)).into_iter().chain([half_alive]) {
+            for language in [Language::English, Language::Chinese] {
+                let said = judgement.describe(language);
+                assert!(said.starts_with(Condition::of(&judgement).word(language)), "{said}");
             }
         }
+    }
+
+    #[test]
+    fn neither_the_start_of_a_cluster_nor_an_election_is_shown() {
+        assert_eq!(shown("##=-====#="), "==========");
+    }
+
+    #[test]
+    fn a_short_outage_is_shown_and_so_is_any_lasting_trouble() {
+        assert_eq!(shown("====#==--="), "====#==--=");
     }
 }

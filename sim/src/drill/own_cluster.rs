@@ -6,8 +6,10 @@ use admin::config::{Cluster, Raft};
 use serde::{Deserialize, Serialize};
 use world::NodeId;
 use world::subject::NodeRole;
+use world::text::Language;
 
-use crate::schedule::{list, span};
+use super::Names;
+use crate::schedule::{list_in, span};
 use crate::topology::Topology;
 
 /// Maximum number of data groups, and of queue partitions. Each costs heartbeats throughout a run.
@@ -19,6 +21,9 @@ const SILENCE_IN_TIMEOUTS: [u64; 2] = [3, 4];
 pub struct OwnCluster {
     pub topology: Topology,
     pub raft: Raft,
+    pub names: Names,
+    /// True if phones do not call the nodes themselves.
+    pub is_proxied: bool,
     pub scale: ClusterScale,
 }
 
@@ -58,37 +63,53 @@ impl OwnCluster {
             election_timeout_ms: cluster.raft.election_timeout_ms,
             nodes_without_packets: idle.collect(),
         };
-        Ok(OwnCluster { topology, raft: cluster.raft, scale })
+        let is_proxied = !cluster.serves_site();
+        let addresses = cluster.public_addresses();
+        let are_all_named = !addresses.is_empty() && addresses.iter().all(|address| address.zone.is_some());
+        let names = if is_proxied || are_all_named { Names::Many } else { Names::One };
+        Ok(OwnCluster { topology, raft: cluster.raft, names, is_proxied, scale })
     }
 }
 
 impl ClusterScale {
     /// Describes the simulated cluster, one fact a sentence.
-    pub fn sentences(&self) -> Vec<String> {
+    pub fn sentences(&self, language: Language) -> Vec<String> {
         let part = |simulated: usize, real: usize| match simulated < real {
-            true => format!("{simulated} of {real}"),
-            false => format!("all {real}"),
+            true => language.pick(format!("{simulated} of {real}"), format!("{real} 个中的 {simulated} 个")),
+            false => language.pick(format!("all {real}"), format!("全部 {real} 个")),
         };
         let nodes = part(self.simulated_nodes.len(), self.nodes);
-        let mut sentences = vec![format!("Cluster: {nodes} nodes, {}.", list(&self.simulated_nodes))];
+        let names = list_in(&self.simulated_nodes, language);
+        let mut sentences =
+            vec![language.pick(
+                format!("Cluster: {nodes} nodes, {names}."),
+                format!("集群：{nodes}节点，即 {names}。"),
+            )];
         if self.simulated_data_groups < self.data_groups || self.simulated_partitions < self.partitions {
             let groups = part(self.simulated_data_groups as usize, self.data_groups as usize);
             let partitions = part(self.simulated_partitions as usize, self.partitions as usize);
-            sentences.push(format!("Storage: {groups} data groups and {partitions} queue partitions."));
+            sentences.push(language.pick(
+                format!("Storage: {groups} data groups and {partitions} queue partitions."),
+                format!("存储：{groups}数据组，{partitions}队列分区。"),
+            ));
         }
         if self.election_timeout_ms != Raft::default().election_timeout_ms {
             let timeout_ms = self.election_timeout_ms;
             let [soonest, latest] = SILENCE_IN_TIMEOUTS.map(|timeouts| span(timeouts * timeout_ms));
-            sentences.push(format!(
-                "Elections: with raft.election_timeout_ms = {timeout_ms}, a lost leader is replaced after \
-                 {soonest} to {latest}."
+            let setting = format!("raft.election_timeout_ms = {timeout_ms}");
+            sentences.push(language.pick(
+                format!("Elections: with {setting}, a lost leader is replaced after {soonest} to {latest}."),
+                format!("选举：在 {setting} 时，失联的主节点在 {soonest} 到 {latest} 后被替换。"),
             ));
         }
         if !self.nodes_without_packets.is_empty() {
-            sentences.push(format!(
-                "Not simulated: {}. A build names only the access nodes that every zone has, and further ones \
-                 share their files.",
-                list(&self.nodes_without_packets)
+            let idle = list_in(&self.nodes_without_packets, language);
+            sentences.push(language.pick(
+                format!(
+                    "Not simulated: {idle}. A build names only the access nodes that every zone has, and further \
+                     ones share their files."
+                ),
+                format!("未模拟：{idle}。红包文件只分配给每个可用区都有的接入节点，其余节点共用这些文件。"),
             ));
         }
         sentences
@@ -101,12 +122,25 @@ mod tests {
     use crate::topology::tests::cluster;
 
     #[test]
+    fn phones_have_many_names_only_if_each_access_node_has_its_own() {
+        let names = |table: &str| {
+            let cluster =
+                Cluster { site: Some(toml::from_str(table).expect("a table")), ..cluster("abc", "1") };
+            OwnCluster::new(&cluster, String::new()).expect("a cluster").names
+        };
+        let two = "shared = ['x.org']\nnodes.a1 = 'a.org'\nnodes.b1 = 'b.org'";
+        assert_eq!(names("shared = ['x.org']"), Names::One);
+        assert_eq!(names(two), Names::One);
+        assert_eq!(names(&format!("{two}\nnodes.c1 = 'c.org'")), Names::Many);
+    }
+
+    #[test]
     fn every_reduction_is_named_and_a_node_without_packets_gets_a_warning() {
         let mut cluster = cluster("abc", "1 2=access+opener");
         cluster.nodes.pop();
         cluster.queue.partitions = 16;
         let own = OwnCluster::new(&cluster, "cluster.toml".to_owned()).expect("a cluster");
-        let sentences = own.scale.sentences();
+        let sentences = own.scale.sentences(Language::English);
         assert_eq!(sentences[0], "Cluster: 3 of 5 nodes, a1, b1 and c1.");
         assert_eq!(sentences[1], "Storage: all 2 data groups and 3 of 16 queue partitions.");
         assert!(sentences[2].starts_with("Not simulated: a2 and b2."), "{sentences:?}");

@@ -20,7 +20,7 @@ use admin::text::span as real_span;
 use plan::{Plan, Scheme};
 use serde::{Deserialize, Serialize};
 use ticket::money::{Fen, yuan};
-use world::text::grouped;
+use world::text::{Language, grouped};
 
 pub use self::inputs::Inputs;
 use self::timing::Timing;
@@ -223,37 +223,47 @@ fn users(plan: &Plan, ends_ms: u64) -> u64 {
 
 impl EventScale {
     /// Describes the simulated event, one fact a sentence.
-    pub fn sentences(&self) -> Vec<String> {
+    pub fn sentences(&self, language: Language) -> Vec<String> {
         let EventScale { event, scheme, struck_slot, slot_count, .. } = self;
         let packets = grouped(self.packets);
         let total = yuan(self.total_fen.get());
         let slots = match self.slots.len() {
-            simulated if simulated < *slot_count => format!("{simulated} of {slot_count}"),
-            simulated => format!("all {simulated}"),
+            some if some < *slot_count => {
+                language.pick(format!("{some} of {slot_count}"), format!("{slot_count} 个中的 {some} 个"))
+            }
+            all => language.pick(format!("all {all}"), format!("全部 {all} 个")),
         };
+        let divisor = grouped(self.packet_divisor);
         let ratio = match self.packet_divisor {
-            1 => "not scaled".to_owned(),
-            divisor => format!("each for {} real ones", grouped(divisor)),
+            1 => language.pick("not scaled", "未缩放").to_owned(),
+            _ => language
+                .pick(format!("each for {divisor} real ones"), format!("每个代表 {divisor} 个实际红包")),
         };
         let simulated = grouped(self.simulated_packets);
         let users = grouped(self.simulated_users);
-        let mut sentences = vec![
-            format!("Event: {event}, scheme {scheme}, with {packets} packets and {total} yuan."),
-            format!("Slots: {slots}. The drill begins with slot {struck_slot}."),
-            format!(
-                "Packets: {simulated}, {ratio}. {users} users shake {SHAKES_PER_SECOND} times a second in all."
-            ),
-        ];
-        sentences.extend(self.slots.iter().find(|slot| slot.id == *struck_slot).map(RealSlot::time_sentence));
-        if !self.is_money_in_proportion() {
-            let why = "a few large packets were dropped, or weigh too much";
-            sentences.push(format!(
-                "Money: the simulated yuan are out of proportion, because {why}. Use the estimates."
-            ));
-        }
-        if 0 < self.windows {
-            sentences.push("Rules: the script's windows are left out.".to_owned());
-        }
+        let mut sentences = language.pick(
+            vec![
+                format!("Event: {event}, scheme {scheme}, with {packets} packets and {total} yuan."),
+                format!("Slots: {slots}. The drill begins with slot {struck_slot}."),
+                format!("Packets: {simulated}, {ratio}. {users} users shake {SHAKES_PER_SECOND} times a second in all."),
+            ],
+            vec![
+                format!("活动：{event}，方案 {scheme}，共 {packets} 个红包、{total} 元。"),
+                format!("场次：{slots}。演练从场次 {struck_slot} 开始。"),
+                format!("红包：{simulated} 个，{ratio}。{users} 名用户每秒共摇 {SHAKES_PER_SECOND} 次。"),
+            ],
+        );
+        let struck = self.slots.iter().find(|slot| slot.id == *struck_slot);
+        sentences.extend(struck.map(|slot| slot.time_sentence(language)));
+        let of_money = language.pick(
+            "Money: the simulated yuan are out of proportion, because a few large packets were dropped, or weigh too \
+             much. Use the estimates.",
+            "金额：少数大额红包被略去或占比过大，模拟的金额不成比例。请以估计值为准。",
+        );
+        sentences.extend((!self.is_money_in_proportion()).then(|| of_money.to_owned()));
+        let of_rules = language
+            .pick("Rules: the script's windows are left out.", "规则：脚本中按时段生效的规则未被模拟。");
+        sentences.extend((self.windows > 0).then(|| of_rules.to_owned()));
         sentences
     }
 
@@ -269,15 +279,17 @@ impl EventScale {
 }
 
 impl RealSlot {
-    fn time_sentence(&self) -> String {
+    fn time_sentence(&self, language: Language) -> String {
+        let times = grouped(self.length_ms / self.simulated_ms);
         let faster = match self.length_ms / self.simulated_ms {
             0 | 1 => String::new(),
-            times => format!(", {} times as fast", grouped(times)),
+            _ => language.pick(format!(", {times} times as fast"), format!("，速度为 {times} 倍")),
         };
         let simulated = span(self.simulated_ms);
         let real = real_span(self.length_ms);
-        format!(
-            "Time: that slot runs for {simulated} instead of {real}{faster}. Faults and timeouts are not scaled."
+        language.pick(
+            format!("Time: that slot runs for {simulated} instead of {real}{faster}. Faults and timeouts are not scaled."),
+            format!("时间：该场次实际为 {real}，模拟为 {simulated}{faster}。故障和超时的时长未缩放。"),
         )
     }
 }

@@ -13,13 +13,15 @@ use toml::{Spanned, Table, Value};
 use world::ZoneId;
 
 use super::own_cluster::OwnCluster;
-use super::{Drill, INVARIANTS, Setting, Slots};
+use super::{Drill, INVARIANTS, Names, Setting, Slots};
 use crate::oracle::i14_flow;
 use crate::schedule::fault::Effect;
 use crate::schedule::{Command, Fault, Kind, Schedule, validate};
 use crate::topology::{NODES_PER_ZONE_MAX, Topology, ZONES};
 
 const SLOTS_MAX: u32 = 50;
+/// Leaves time to close the books within the hour that a run may take.
+const LENGTH_MAX_MS: u64 = 50 * 60_000;
 const USERS_MAX: u32 = 100_000;
 
 #[derive(Default, Deserialize)]
@@ -27,6 +29,8 @@ const USERS_MAX: u32 = 100_000;
 struct File {
     title: String,
     about: String,
+    title_zh: Option<String>,
+    about_zh: Option<String>,
     seed: Option<u64>,
     must_hold: Option<Vec<Spanned<String>>>,
     event: Event,
@@ -44,6 +48,7 @@ struct Event {
     heal: Option<Spanned<String>>,
     users: Option<Spanned<u32>>,
     crowd: Option<Spanned<String>>,
+    names: Option<Names>,
     nodes_per_zone: Option<Spanned<u32>>,
 }
 
@@ -120,7 +125,21 @@ impl Reader<'_> {
         let topology = self.topology(&file.event);
         let cluster = self.cluster.take();
         let File { title, about, .. } = file;
-        Drill { title, about, seed, must_hold, setting, schedule, topology, event: None, cluster }
+        let title_zh = file.title_zh.unwrap_or_else(|| title.clone());
+        let about_zh = file.about_zh.unwrap_or_else(|| about.clone());
+        Drill {
+            title,
+            about,
+            title_zh,
+            about_zh,
+            seed,
+            must_hold,
+            setting,
+            schedule,
+            topology,
+            event: None,
+            cluster,
+        }
     }
 
     fn topology(&mut self, event: &Event) -> Topology {
@@ -155,11 +174,22 @@ impl Reader<'_> {
             gap_ms: self.span(event.gap.as_ref(), 1_000),
             count: self.number(event.slots.as_ref(), 4, SLOTS_MAX, "slots"),
         };
+        let ends_ms = slots.end_ms() + self.span(event.heal.as_ref(), 5_000);
+        if ends_ms > LENGTH_MAX_MS {
+            let place = event.slot.as_ref().map_or(0, |slot| slot.span().start);
+            self.wrong(
+                place,
+                "the drill lasts over 50 minutes",
+                "lower `slot`, `slots` or `heal` in [event]",
+            );
+        }
+        let of_cluster = self.cluster.as_ref().map(|cluster| cluster.names);
         Setting {
+            names: event.names.or(of_cluster).unwrap_or_default(),
             users: self.number(event.users.as_ref(), 200, USERS_MAX, "users"),
             crowd: event.crowd.as_ref().and_then(|zone| self.crowd(zone)),
             slots,
-            ends_ms: slots.end_ms() + self.span(event.heal.as_ref(), 5_000),
+            ends_ms,
         }
     }
 

@@ -1,19 +1,24 @@
 //! The story of a drill run: its timeline, zone conditions, verdicts and cost, for the terminal and the report.
 //!
-//! Invariant: a story is ok only if it has verdicts and all of them held.
+//! Invariants: a story is ok only if it has verdicts and all of them held. It has its texts in both languages, so the
+//! language changes nothing about a run.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use world::ZoneId;
+use world::text::Language;
 
-use super::Drill;
 use super::advice::Step;
-use super::lanes::{Spell, lanes};
+use super::lanes::{self, Condition, Spell};
 use super::left_behind::LeftBehind;
 use super::own_cluster::ClusterScale;
 use super::own_event::EventScale;
 use super::users::Users;
+use super::words::zone_name;
+use super::{Drill, Names};
+use crate::history::doors::{Doors, Part};
 use crate::history::{OperatorHistory, Outcome};
 use crate::oracle::Verdict;
 use crate::schedule::Order;
@@ -24,18 +29,21 @@ use crate::schedule::Order;
 pub enum Subject {
     Event,
     Fault,
+    /// What the cluster does by itself, and what `hongbao status` says.
+    Cluster,
     Operator,
     Violation,
 }
 
 impl Subject {
     /// Returns its class and name in the report, and its mark in the terminal.
-    pub fn shown(self) -> (&'static str, &'static str, char) {
+    pub fn shown(self, language: Language) -> (&'static str, &'static str, char) {
         match self {
-            Subject::Event => ("event", "event", ' '),
-            Subject::Fault => ("fault", "fault", '*'),
-            Subject::Operator => ("person", "operator", '>'),
-            Subject::Violation => ("bad", "violation", '!'),
+            Subject::Event => ("event", language.pick("event", "活动"), ' '),
+            Subject::Fault => ("fault", language.pick("fault", "故障"), '*'),
+            Subject::Cluster => ("cluster", language.pick("cluster", "集群"), ' '),
+            Subject::Operator => ("person", language.pick("operator", "运维"), '>'),
+            Subject::Violation => ("bad", language.pick("violation", "违反"), '!'),
         }
     }
 }
@@ -45,6 +53,13 @@ pub struct Entry {
     pub at_ms: u64,
     pub who: Subject,
     pub what: String,
+    pub what_zh: String,
+}
+
+impl Entry {
+    pub fn text(&self, language: Language) -> &str {
+        language.pick(&self.what, &self.what_zh)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +69,7 @@ pub struct Band {
     pub to_ms: u64,
 }
 
-/// Interval during which a zone was failed over.
+/// Interval during which a zone was failed over, or closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shift {
     pub zone: ZoneId,
@@ -67,18 +82,27 @@ pub struct Shift {
 pub struct Scale {
     pub event: Option<EventScale>,
     pub cluster: Option<ClusterScale>,
+    pub names: Names,
+    /// True if phones call a proxy of the operator's, which is not simulated.
+    pub is_proxied: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Story {
     pub title: String,
+    pub title_zh: String,
     pub about: String,
+    pub about_zh: String,
     pub seed: u64,
     pub end_ms: u64,
     pub zones: Vec<ZoneId>,
     pub slots: Vec<Band>,
+    /// Times of the faults.
+    pub faults_ms: Vec<Range<u64>>,
     pub spells: Vec<Spell>,
-    pub shifts: Vec<Shift>,
+    pub failovers: Vec<Shift>,
+    /// Times in which a zone's nodes ran and took no users.
+    pub closures: Vec<Shift>,
     pub timeline: Vec<Entry>,
     pub verdicts: Vec<Verdict>,
     pub faults: BTreeMap<String, u64>,
@@ -95,72 +119,153 @@ impl Story {
     /// Starts the story of a drill with its schedule, before anything else is known of the run.
     pub fn new(drill: &Drill, seed: u64, end_ms: u64) -> Story {
         let scene = drill.scene();
-        let schedule = &drill.schedule;
+        let faults = &drill.schedule.faults;
         let mut story = Story {
             title: drill.title.clone(),
+            title_zh: drill.title_zh.clone(),
             about: drill.about.clone(),
+            about_zh: drill.about_zh.clone(),
             seed,
             end_ms,
             zones: scene.zones(),
-            spells: lanes(schedule, &scene, end_ms),
+            faults_ms: faults.iter().map(|fault| fault.from_ms..fault.to_ms).collect(),
             scale: Scale {
                 event: drill.event.as_ref().map(|event| event.scale.clone()),
                 cluster: drill.cluster.as_ref().map(|cluster| cluster.scale.clone()),
+                names: drill.setting.names,
+                is_proxied: drill.cluster.as_ref().is_some_and(|cluster| cluster.is_proxied),
             },
             ..Story::default()
         };
-        for fault in &schedule.faults {
-            story.tell(fault.from_ms, Subject::Fault, fault.to_string());
-            if fault.from_ms < fault.to_ms && fault.to_ms < scene.ends_ms {
-                story.tell(fault.to_ms, Subject::Fault, format!("fault ends: {fault}"));
+        for fault in faults {
+            story.tell(fault.from_ms, Subject::Fault, |language| fault.describe(language));
+            if fault.from_ms < fault.to_ms {
+                story.tell(fault.to_ms, Subject::Fault, |language| match faults.len() {
+                    1 => language.pick("the fault ends", "故障结束").to_owned(),
+                    _ => language.pick("fault ends: ", "故障结束：").to_owned() + &fault.describe(language),
+                });
             }
         }
-        story.tell(scene.ends_ms, Subject::Fault, "all faults have ended".to_owned());
         story
     }
 
-    pub fn tell(&mut self, at_ms: u64, who: Subject, what: String) {
+    pub fn title(&self, language: Language) -> &str {
+        language.pick(&self.title, &self.title_zh)
+    }
+
+    pub fn tell(&mut self, at_ms: u64, who: Subject, text: impl Fn(Language) -> String) {
         let place = self.timeline.partition_point(|entry| entry.at_ms <= at_ms);
-        self.timeline.insert(place, Entry { at_ms, who, what });
+        let entry = Entry { at_ms, who, what: text(Language::English), what_zh: text(Language::Chinese) };
+        self.timeline.insert(place, entry);
     }
 
     pub fn slots(&mut self, slots: impl Iterator<Item = Band>) {
         for slot in slots {
-            self.tell(slot.from_ms, Subject::Event, format!("slot {} begins", slot.name));
+            let name = &slot.name;
+            self.tell(slot.from_ms, Subject::Event, |language| {
+                language.pick(format!("slot {name} begins"), format!("场次 {name} 开始"))
+            });
             self.slots.push(slot);
         }
-        if let Some(last) = self.slots.last().cloned() {
-            self.tell(last.to_ms, Subject::Event, format!("slot {} ends (the last slot)", last.name));
+        if let Some(Band { name, to_ms, .. }) = self.slots.last().cloned() {
+            self.tell(to_ms, Subject::Event, |language| {
+                language.pick(format!("the last slot, {name}, ends"), format!("最后一个场次 {name} 结束"))
+            });
         }
     }
 
-    /// Adds commands, their outcomes and the failovers among them.
+    /// Adds what became of the zones.
+    pub fn observe(&mut self, drill: &Drill, doors: &Doors) {
+        let scene = drill.scene();
+        for zone in self.zones.clone() {
+            let nodes = scene.nodes_of(zone);
+            let own = drill.schedule.faults.iter().filter(|fault| nodes.iter().all(|node| fault.hits(*node)));
+            let struck_ms: Vec<Range<u64>> = own.map(|fault| fault.from_ms..fault.to_ms).collect();
+            self.add_spells(lanes::spells(zone, &doors.statuses, &struck_ms, self.end_ms));
+            self.add_failovers(zone, doors);
+            for closed_ms in lanes::closures(zone, &doors.looks, self.end_ms) {
+                self.add_closure(zone, closed_ms);
+            }
+        }
+    }
+
+    pub(super) fn add_spells(&mut self, spells: Vec<Spell>) {
+        for spell in spells.iter().skip(1) {
+            self.tell(spell.from_ms, Subject::Cluster, |language| {
+                let zone = zone_name(spell.zone, language);
+                let word = spell.condition.word(language);
+                language.pick(format!("`status`: {zone} is {word}"), format!("`status`：{zone} {word}"))
+            });
+        }
+        self.spells.extend(spells);
+    }
+
+    pub(super) fn add_closure(&mut self, zone: ZoneId, Range { start, end }: Range<u64>) {
+        self.tell_of(zone, start, ("closes its ports to phones", "对手机关闭端口"));
+        if end < self.end_ms {
+            self.tell_of(zone, end, ("opens its ports again", "重新开放端口"));
+        }
+        self.closures.push(Shift { zone, from_ms: start, to_ms: end });
+    }
+
+    pub(super) fn add_failovers(&mut self, zone: ZoneId, doors: &Doors) {
+        let mut before = Part::Active;
+        for change in doors.records.iter().filter(|change| change.zone == zone) {
+            let at_ms = change.seen_ms;
+            match (std::mem::replace(&mut before, change.part), change.part) {
+                (Part::Active, Part::FailedOver) => {
+                    self.failovers.push(Shift { zone, from_ms: at_ms, to_ms: self.end_ms });
+                }
+                (Part::FailedOver, Part::SteppedIn) => self.tell_of(
+                    zone,
+                    at_ms,
+                    (
+                        "steps in by itself, because another zone cannot serve",
+                        "临时顶替，因为另一个可用区无法服务",
+                    ),
+                ),
+                (Part::SteppedIn, Part::FailedOver) => {
+                    self.tell_of(
+                        zone,
+                        at_ms,
+                        ("is no longer needed, and is taken out again", "不再需要顶替，重新切出"),
+                    );
+                }
+                (Part::FailedOver | Part::SteppedIn, Part::Active) => {
+                    if let Some(failover) = self.failovers.last_mut() {
+                        failover.to_ms = at_ms;
+                    }
+                    if self.slots.last().is_some_and(|last| last.to_ms < at_ms) {
+                        self.tell_of(zone, at_ms, ("is restored, as the drill ends", "在演练结束时被切回"));
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn tell_of(&mut self, zone: ZoneId, at_ms: u64, (english, chinese): (&str, &str)) {
+        self.tell(at_ms, Subject::Cluster, |language| {
+            format!("{} {}", zone_name(zone, language), language.pick(english, chinese))
+        });
+    }
+
+    /// Adds commands and their outcomes. The commands' own messages exist only in English.
     pub fn commands(&mut self, commands: &OperatorHistory) {
         for op in commands.ops() {
-            let came = match (&op.outcome, op.returned) {
-                (Outcome::Done(reply), Some(returned)) => {
-                    if reply.changed {
-                        self.shift(op.call.order, returned.at_ms);
-                    }
-                    reply.said.clone()
+            let order = op.call.order;
+            let (english, chinese) = match &op.outcome {
+                Outcome::Done(reply) if reply.changed => (reply.said.clone(), "已执行"),
+                Outcome::Done(reply) => (format!("nothing to change: {}", reply.said), "无需改动"),
+                Outcome::Refused(reason) if matches!(order, Order::Advised(_)) => {
+                    (reason.clone(), "未建议任何命令")
                 }
-                (Outcome::Refused(reason), _) if matches!(op.call.order, Order::Advised(_)) => reason.clone(),
-                (Outcome::Refused(reason), _) => format!("rejected: {reason}"),
-                _ => "outcome unknown".to_owned(),
+                Outcome::Refused(reason) => (format!("rejected: {reason}"), "被拒绝"),
+                Outcome::Unknown => ("outcome unknown".to_owned(), "结果未知"),
             };
-            self.tell(op.invoked.at_ms, Subject::Operator, format!("`{}`: {came}", op.call.order));
-        }
-    }
-
-    /// Begins a failover, which lasts to the end unless the zone is restored, or ends it.
-    fn shift(&mut self, order: Order, at_ms: u64) {
-        let (Order::Failover(zone) | Order::Restore(zone)) = order else { return };
-        let end_ms = self.end_ms;
-        let open = self.shifts.iter().position(|shift| shift.zone == zone && shift.to_ms == end_ms);
-        match (order, open) {
-            (Order::Failover(_), None) => self.shifts.push(Shift { zone, from_ms: at_ms, to_ms: end_ms }),
-            (Order::Restore(_), Some(open)) => self.shifts[open].to_ms = at_ms,
-            _ => {}
+            self.tell(op.invoked.at_ms, Subject::Operator, |language| {
+                language.pick(format!("`{order}`: {english}"), format!("`{order}`：{chinese}"))
+            });
         }
     }
 
@@ -169,7 +274,7 @@ impl Story {
         for verdict in &verdicts {
             for violation in &verdict.violations {
                 if let Some(at_ms) = violation.at_ms {
-                    self.tell(at_ms, Subject::Violation, format!("{}: {}", verdict.id, violation.what));
+                    self.tell(at_ms, Subject::Violation, |_| format!("{}: {}", verdict.id, violation.what));
                 }
             }
         }
@@ -178,6 +283,13 @@ impl Story {
 
     pub fn ok(&self) -> bool {
         !self.verdicts.is_empty() && self.verdicts.iter().all(|verdict| verdict.held)
+    }
+
+    /// Returns the conditions that some zone was in, for a legend.
+    pub fn conditions(&self) -> impl Iterator<Item = Condition> {
+        Condition::ALL
+            .into_iter()
+            .filter(|condition| self.spells.iter().any(|spell| spell.condition == *condition))
     }
 }
 
@@ -198,7 +310,7 @@ mod tests {
     fn the_timeline_is_in_order_and_a_failover_lasts_until_the_restore() {
         let story = sample(true);
         assert!(story.timeline.is_sorted_by_key(|entry| entry.at_ms));
-        let [shift] = story.shifts[..] else { panic!("one failover: {:?}", story.shifts) };
-        assert_eq!((shift.from_ms, shift.to_ms), (31_050, 44_050));
+        let [failover] = story.failovers[..] else { panic!("one failover: {:?}", story.failovers) };
+        assert_eq!((failover.from_ms, failover.to_ms), (31_050, 44_050));
     }
 }

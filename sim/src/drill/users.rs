@@ -1,6 +1,6 @@
 //! Finds the times in which users were affected, from the requests that the crowd recorded.
 //!
-//! A *call* is one shake or one open, with its attempts at other nodes. Users are affected while
+//! A *call* is one shake or one open, from its first attempt to the first answer of any node. Users are affected while
 //! - a call takes over a second, or ends without an answer;
 //! - a zone answers shakes but lets nobody win, although packets are being released.
 //!
@@ -17,6 +17,10 @@ use crate::history::access::{AccessCall, AccessHistory, AccessOp, AccessReply, B
 
 /// Time after which a call counts as slow.
 pub const SLOW_MS: u64 = 1_000;
+/// A phone shakes again within this time if a shake was turned away or dropped: at once, or after the nodes' interval.
+const SHAKEN_AGAIN_WITHIN_MS: u64 = 150;
+/// Time after which a phone no longer waits for a shake.
+const SHAKE_WAITS_MAX_MS: u64 = 3_000;
 /// Spells of one zone and symptom that are at most this far apart are reported as one.
 const JOINED_WITHIN_MS: u64 = 1_000;
 /// Minimum time without a win that counts as a symptom, and the longest pause between its shakes.
@@ -64,6 +68,15 @@ pub struct Users {
     pub spells: Vec<Symptomatic>,
     pub shakes: Calls,
     pub opens: Calls,
+    /// The same calls, by the zone that each was first sent to.
+    pub zones: Vec<ZoneCalls>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ZoneCalls {
+    pub zone: ZoneId,
+    pub shakes: Calls,
+    pub opens: Calls,
 }
 
 /// Time over which the packets of a slot are released, and their number.
@@ -78,30 +91,46 @@ struct Call {
     is_open: bool,
     time_ms: Range<u64>,
     is_served: bool,
+    /// Latest start of an attempt that still belongs to it.
+    goes_on_until_ms: u64,
+}
+
+impl Calls {
+    fn add(&mut self, call: &Call) {
+        let took_ms = call.time_ms.end - call.time_ms.start;
+        self.count += 1;
+        if call.is_served {
+            self.slow += u64::from(took_ms > SLOW_MS);
+            self.longest_ms = self.longest_ms.max(took_ms);
+        } else {
+            self.failed += 1;
+        }
+    }
 }
 
 impl Users {
     pub fn of(visits: &AccessHistory, releases: &[Release]) -> Users {
         let mut users = Users::default();
         let mut spells = Vec::new();
-        for Call { zone, is_open, time_ms, is_served } in calls(visits) {
-            let (counts, symptom) = if is_open {
-                (&mut users.opens, Symptom::Opens)
-            } else {
-                (&mut users.shakes, Symptom::Shakes)
+        let mut by_zone: BTreeMap<ZoneId, ZoneCalls> = BTreeMap::new();
+        for call in calls(visits) {
+            let zone = call.zone;
+            let own = by_zone.entry(zone).or_insert(ZoneCalls {
+                zone,
+                shakes: Calls::default(),
+                opens: Calls::default(),
+            });
+            let (counts, symptom) = match call.is_open {
+                true => ([&mut users.opens, &mut own.opens], Symptom::Opens),
+                false => ([&mut users.shakes, &mut own.shakes], Symptom::Shakes),
             };
-            let took_ms = time_ms.end - time_ms.start;
-            counts.count += 1;
-            if is_served {
-                counts.slow += u64::from(SLOW_MS < took_ms);
-                counts.longest_ms = counts.longest_ms.max(took_ms);
-            } else {
-                counts.failed += 1;
-            }
-            if !is_served || SLOW_MS < took_ms {
-                spells.push(Symptomatic { zone, symptom, from_ms: time_ms.start, to_ms: time_ms.end });
+            counts.into_iter().for_each(|counts| counts.add(&call));
+            let Range { start: from_ms, end: to_ms } = call.time_ms;
+            if !call.is_served || to_ms - from_ms > SLOW_MS {
+                spells.push(Symptomatic { zone, symptom, from_ms, to_ms });
             }
         }
+        users.zones = by_zone.into_values().collect();
         let zones: BTreeSet<ZoneId> = visits.ops().iter().filter_map(|op| Some(op.asked?.zone())).collect();
         for zone in zones {
             spells.extend(releases.iter().flat_map(|release| dry_spells(visits, zone, release)));
@@ -112,35 +141,59 @@ impl Users {
     }
 }
 
-/// Joins attempts into calls. An open is repeated until it is answered. A shake moves on to another node only
-/// at once, and only if it certainly had no effect.
+/// Joins attempts into calls. An open is repeated until it is answered, also while an attempt is under way. A shake
+/// goes on only at once, or in place of one that the phone has stopped waiting for.
 fn calls(visits: &AccessHistory) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
-    // The index of each call that may go on, by its user and its ticket.
-    let mut pending: BTreeMap<(u64, Option<&str>), usize> = BTreeMap::new();
+    // The index of the latest call, by its user and its ticket.
+    let mut latest: BTreeMap<(u64, Option<&str>), usize> = BTreeMap::new();
+    // Behind one name, an attempt that reached no node has no zone of its own.
+    let mut zones: BTreeMap<u64, ZoneId> = BTreeMap::new();
     for op in visits.ops() {
-        let (Some(node), Some(returned)) = (op.asked, op.returned) else { continue };
         let (user, ticket) = match &op.call {
             AccessCall::Shake { user, .. } => (*user, None),
             AccessCall::Open { user, ticket } => (*user, Some(ticket.as_str())),
         };
-        let is_open = ticket.is_some();
+        zones.extend(op.asked.map(|node| (user, node.zone())));
+        let Some(zone) = zones.get(&user).copied() else { continue };
         let from_ms = op.invoked.at_ms;
-        let earlier =
-            pending.remove(&(user, ticket)).filter(|call| is_open || calls[*call].time_ms.end == from_ms);
-        let index = earlier.unwrap_or(calls.len());
-        if earlier.is_none() {
-            calls.push(Call { zone: node.zone(), is_open, time_ms: from_ms..from_ms, is_served: false });
+        let index = latest.entry((user, ticket)).or_insert(calls.len());
+        if calls.get(*index).is_none_or(|call| call.goes_on_until_ms < from_ms) {
+            *index = calls.len();
+            let is_open = ticket.is_some();
+            calls.push(Call {
+                zone,
+                is_open,
+                time_ms: from_ms..from_ms,
+                is_served: false,
+                goes_on_until_ms: 0,
+            });
         }
-        let was_turned_away = matches!(&op.outcome, Outcome::Refused(code) if code == BUSY || code == SHED);
-        let is_unknown = op.outcome == Outcome::Unknown;
-        calls[index].time_ms.end = returned.at_ms;
-        calls[index].is_served = !was_turned_away && !is_unknown;
-        if was_turned_away || (is_unknown && is_open) {
-            pending.insert((user, ticket), index);
-        }
+        calls[*index].add(op);
     }
     calls
+}
+
+impl Call {
+    fn add(&mut self, attempt: &AccessOp) {
+        let was_turned_away =
+            matches!(&attempt.outcome, Outcome::Refused(code) if code == BUSY || code == SHED);
+        let is_answer = !was_turned_away && attempt.outcome != Outcome::Unknown;
+        let ended_ms = attempt.returned.unwrap_or(attempt.invoked).at_ms;
+        self.time_ms.end = match (self.is_served, is_answer) {
+            (true, true) => self.time_ms.end.min(ended_ms),
+            (true, false) => self.time_ms.end,
+            (false, true) => ended_ms,
+            (false, false) => self.time_ms.end.max(ended_ms),
+        };
+        self.is_served |= is_answer;
+        self.goes_on_until_ms = match attempt.returned {
+            _ if self.is_served => self.time_ms.end.saturating_sub(1),
+            _ if self.is_open => u64::MAX,
+            Some(_) => self.time_ms.end + SHAKEN_AGAIN_WITHIN_MS,
+            None => ended_ms + SHAKE_WAITS_MAX_MS,
+        };
+    }
 }
 
 /// Returns the times during a release in which all shakes at a zone lost.
@@ -253,14 +306,35 @@ mod tests {
         let refused = attempt("b1", 1_000..1_005, shake(), Outcome::Refused(BUSY.to_owned()));
         let served = attempt("c1", 1_005..1_015, shake(), Outcome::Done(AccessReply::Nothing));
         let shakes = Calls { count: 1, slow: 0, failed: 0, longest_ms: 15 };
-        assert_eq!(users(vec![refused, served], 0), Users { shakes, ..Users::default() });
+        let zones = vec![ZoneCalls { zone: node("b1").zone(), shakes, opens: Calls::default() }];
+        assert_eq!(users(vec![refused, served], 0), Users { shakes, zones, ..Users::default() });
+    }
+
+    #[test]
+    fn an_open_that_is_sent_twice_ends_with_the_first_answer() {
+        let opened = || Outcome::Done(AccessReply::Opened);
+        for first in [Outcome::Unknown, opened()] {
+            let slow = attempt("b1", 1_000..2_500, open(), first);
+            let users = users(vec![slow, attempt("c1", 1_300..1_340, open(), opened())], 0);
+            assert_eq!(users.opens, Calls { count: 1, slow: 0, failed: 0, longest_ms: 340 });
+        }
+    }
+
+    #[test]
+    fn the_wait_for_an_abandoned_shake_counts_for_the_one_in_its_place() {
+        let abandoned = AccessOp { returned: None, ..attempt("b1", 1_000..1_001, shake(), Outcome::Unknown) };
+        let next = attempt("c1", 2_100..2_120, shake(), Outcome::Done(AccessReply::Nothing));
+        assert_eq!(
+            users(vec![abandoned, next], 0).shakes,
+            Calls { count: 1, slow: 1, failed: 0, longest_ms: 1_120 }
+        );
     }
 
     #[test]
     fn a_lost_shake_has_failed_and_overlapping_spells_count_once() {
         let lost = attempt("b1", 1_000..4_000, shake(), Outcome::Unknown);
         let slow = attempt("a1", 3_000..5_000, open(), Outcome::Done(AccessReply::Opened));
-        let next = attempt("c1", 4_000..4_010, shake(), Outcome::Done(AccessReply::Nothing));
+        let next = attempt("c1", 4_500..4_510, shake(), Outcome::Done(AccessReply::Nothing));
         let users = users(vec![lost, slow, next], 0);
         assert_eq!(users.shakes, Calls { count: 2, slow: 0, failed: 1, longest_ms: 10 });
         assert_eq!(users.affected_ms, 4_000);

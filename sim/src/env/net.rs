@@ -18,11 +18,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use turmoil::net::{TcpListener, TcpStream};
 use world::NodeId;
 use world::net::{CONNECT_TIMEOUT, Connection, Incoming, Net, PeerIdentity};
 use world::subject::{NodeRole, PersonRole, Subject};
+
+use super::wires::{self, Listening, Way};
 
 /// Host of the recording clients and of the hostile one.
 pub(crate) const APPS: &str = "apps";
@@ -30,6 +32,10 @@ const CLUSTER: &str = "simulated";
 /// Time limit of a handshake, and maximum number of concurrent handshakes.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 const HANDSHAKES_MAX: usize = 4_096;
+/// Time that a refusal takes to arrive: a round trip between two zones.
+const REFUSED_AFTER: Duration = Duration::from_millis(10);
+/// Interval at which a dial over a held link looks whether it is repaired.
+const HELD_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, Default)]
 pub struct SimNet {
@@ -65,9 +71,9 @@ impl Net for SimNet {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
         let (_, port) = split(address)?;
         let listener = TcpListener::bind(("0.0.0.0", port)).await?;
-        let accepted = stream::unfold(listener, |listener| async move {
+        let accepted = stream::unfold((listener, Listening::at(port)), |(listener, port)| async move {
             let accepted = listener.accept().await;
-            Some((accepted, listener))
+            Some((accepted, (listener, port)))
         });
         let greeted = accepted.map(greet).buffer_unordered(HANDSHAKES_MAX);
         // Connections whose handshake fails are dropped.
@@ -76,7 +82,7 @@ impl Net for SimNet {
 
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         let (host, port) = split(address)?;
-        let dialled = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port)));
+        let dialled = timeout(CONNECT_TIMEOUT, dial(host, port));
         let mut stream = dialled.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         let own = stream.local_addr()?.ip();
         let peer = stream.peer_addr().ok();
@@ -85,6 +91,24 @@ impl Net for SimNet {
         stream.write_all(&[&[length][..], name.as_bytes()].concat()).await?;
         Ok(Connection::new(stream, peer))
     }
+}
+
+/// Connects as TCP would, and lets turmoil see only a dial that can succeed (see [`wires`]).
+async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
+    loop {
+        match wires::way_to(host, port) {
+            Way::Open => break,
+            Way::Held => sleep(HELD_LOOK_EVERY).await,
+            // TCP repeats its first segment after a second, when the caller has given up.
+            Way::Cut => std::future::pending().await,
+            Way::Refused => {
+                sleep(REFUSED_AFTER).await;
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+        }
+    }
+    // As a task, it ends even if its caller gives up. The stream is then dropped, which frees its port.
+    tokio::spawn(TcpStream::connect((host.to_owned(), port))).await?
 }
 
 /// Reads the caller's identity. Fails with `PermissionDenied` if it does not belong to the cluster.

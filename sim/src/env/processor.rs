@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use admin::config::HTTPS_PORT;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -22,6 +23,8 @@ use world::net::{Connection, Incoming, Line, Net};
 use super::time::elapsed_ms;
 use crate::evidence::Turn;
 
+pub(crate) const EDGE_PORT: u16 = 7001;
+pub(crate) const LINK_PORT: u16 = 7002;
 /// Requests served per second: twice what a node always admits.
 pub(crate) const TURNS_PER_S: u32 = 2_000;
 const TURN_US: u64 = 1_000_000 / TURNS_PER_S as u64;
@@ -76,7 +79,7 @@ impl Net for Served {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
         let incoming = self.net.listen(address).await?;
         let processor = Arc::clone(&self.processor);
-        if !address.ends_with(":7001") && !address.ends_with(":7002") {
+        if ![EDGE_PORT, LINK_PORT, HTTPS_PORT].iter().any(|port| address.ends_with(&format!(":{port}"))) {
             return Ok(incoming);
         }
         Ok(Box::pin(incoming.map_ok(move |connection| {

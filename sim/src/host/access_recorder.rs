@@ -2,12 +2,14 @@
 //!
 //! Invariant: a call is recorded as `Refused` only if it certainly had no effect.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use access_client::wire::LEVEL;
 use access_client::{CallError, Request, read};
 use judge::request_log::RequestLog;
+use parking_lot::Mutex;
 use serde_json::Value;
 use world::NodeId;
 use world::net::{Answer, HttpError};
@@ -19,9 +21,32 @@ use crate::run_state::RunState;
 
 pub struct AccessRecorder {
     pub shared: Arc<RunState>,
-    /// Nodes in the order of the crowd's addresses.
+    /// Nodes in the order of the crowd's addresses; none if it knows one name.
     pub nodes: Vec<NodeId>,
     pub(super) logins: Option<Arc<LoginService>>,
+    /// Calls to the one name that have reached no node yet, by their numbers.
+    pub(super) unsent: Mutex<BTreeMap<usize, Unsent>>,
+}
+
+/// What tells a request from those of other calls.
+pub(super) struct Unsent {
+    path: String,
+    token: String,
+}
+
+impl AccessRecorder {
+    /// Notes the node of the call whose request these bytes begin. Of equal calls it is the latest, because a phone
+    /// drops one that hangs.
+    pub(super) fn went_to(&self, node: NodeId, bytes: &[u8]) {
+        let request = String::from_utf8_lossy(bytes);
+        let mut unsent = self.unsent.lock();
+        let found =
+            unsent.iter().rfind(|(_, call)| request.contains(&call.path) && request.contains(&call.token));
+        if let Some(number) = found.map(|(number, _)| *number) {
+            unsent.remove(&number);
+            self.shared.evidence().visits.ops[number].asked = Some(node);
+        }
+    }
 }
 
 impl fmt::Debug for AccessRecorder {
@@ -33,7 +58,7 @@ impl fmt::Debug for AccessRecorder {
 impl RequestLog for AccessRecorder {
     fn sent(&self, request: &Request<'_>) -> u64 {
         let user = request.user.0;
-        let node = self.nodes[request.node];
+        let node = self.nodes.get(request.node).copied();
         let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
         let call = match body["ticket"].as_str() {
             None => {
@@ -47,7 +72,11 @@ impl RequestLog for AccessRecorder {
         let now = self.shared.moment();
         let client = u32::try_from(user).unwrap_or(u32::MAX);
         let mut evidence = self.shared.evidence();
-        let number = evidence.visits.invoke(now, client, Some(node), call);
+        let number = evidence.visits.invoke(now, client, node, call);
+        if node.is_none() {
+            let unsent = Unsent { path: request.path.to_owned(), token: request.token.to_owned() };
+            self.unsent.lock().insert(number, unsent);
+        }
         if let Some(allowance) = self.logins.as_ref().and_then(|logins| logins.allowance_in(request.token)) {
             evidence.allowances.insert(number, allowance);
         }
@@ -57,6 +86,7 @@ impl RequestLog for AccessRecorder {
     fn answered(&self, note: u64, answer: &Result<Answer, HttpError>) {
         let now = self.shared.moment();
         let number = usize::try_from(note).expect("a number of a history");
+        self.unsent.lock().remove(&number);
         let outcome = if was_shed(answer) { Outcome::Refused(SHED.to_owned()) } else { outcome(answer) };
         self.shared.evidence().visits.finish(now, number, outcome);
     }

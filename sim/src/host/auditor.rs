@@ -5,21 +5,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::cluster::health::judge_answers;
+use admin::connection::Connected;
 use admin::error::OpError;
 use judge::books;
 use judge::oracles::i2_claims::ControlWrite;
 use judge::oracles::i5_balance::Reading;
 use kvsvr::api::{Kv, Watch};
 use kvsvr::client::{Client, WatchEvent};
-use ticket::control::{self, BOOT_PREFIX, EVENT_KEY, EventRecord, EventState, SlotWindow};
+use ticket::control::{self, BOOT_PREFIX, EVENT_KEY, EventRecord, EventState, SlotWindow, ZoneRecord};
 use ticket::id::BuildId;
+use world::background::spawn;
 
-use crate::env::time::EPOCH_MS;
+use crate::env::time::{self, EPOCH_MS};
 use crate::history::Moment;
 use crate::history::conditions::{Change, Window};
+use crate::history::doors::{Part, Status, ZoneChange};
 use crate::run_state::RunState;
 
 const READ_EVERY: Duration = Duration::from_millis(1_000);
+const STATUS_EVERY: Duration = Duration::from_millis(500);
 const WATCHED: &[u8] = b"hongbao/";
 
 /// Records every write to claims and zones, for ever.
@@ -32,8 +37,39 @@ pub async fn watch(kv: Client, shared: Arc<RunState>) {
             record_switch(event, &shared);
             let mut evidence = shared.evidence();
             evidence.conditions.changes.extend(change(event, write.as_ref()));
+            evidence.doors.records.extend(zone_change(event, write.as_ref()));
             evidence.control.extend(write);
         }
+    }
+}
+
+fn zone_change(event: &WatchEvent, write: Option<&(i64, ControlWrite)>) -> Option<ZoneChange> {
+    let (WatchEvent::Put(pair), Some((revision, ControlWrite::Zone { zone, .. }))) = (event, write) else {
+        return None;
+    };
+    let record: ZoneRecord = control::decode("a zone's record", &pair.value).expect("a zone's record");
+    let part = match record.is_failed_over() {
+        true if record.steps_in => Part::SteppedIn,
+        true => Part::FailedOver,
+        false => Part::Active,
+    };
+    Some(ZoneChange { revision: *revision, seen_ms: time::elapsed_ms(), zone: *zone, part })
+}
+
+/// Records how `hongbao status` judges the zones, for ever. A look does not wait for the one before it.
+pub(crate) async fn keep_statuses(connected: Arc<Connected>, shared: Arc<RunState>) {
+    loop {
+        tokio::time::sleep(STATUS_EVERY).await;
+        let connected = Arc::clone(&connected);
+        let shared = Arc::clone(&shared);
+        spawn(Box::pin(async move {
+            let at_ms = time::elapsed_ms();
+            let answers = connected.reports(&connected.cluster.nodes).await;
+            let zones = judge_answers(&connected.cluster, &answers);
+            let statuses = &mut shared.evidence().doors.statuses;
+            let place = statuses.partition_point(|status| status.at_ms < at_ms);
+            statuses.insert(place, Status { at_ms, zones });
+        }));
     }
 }
 

@@ -95,7 +95,7 @@ async fn act(tools: &Tools, operation: &Operation) {
         }
         Ok(_) => Outcome::Done(OperatorReply {
             changed: true,
-            was_forced: true,
+
             said: "a stale controller committed its decision".to_owned(),
         }),
         Err(failure) if failure.kind == ErrorKind::Conflict => Outcome::Refused(failure.message),

@@ -1,22 +1,25 @@
 //! The users' host: runs the demo's crowd while the event is active, and extra crowds for bursts and surges.
 //!
-//! Invariant: the crowd knows only edge addresses and session tokens.
+//! Invariant: the crowd knows only the addresses for phones, and session tokens.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use admin::config::Node;
+use admin::config::{HTTPS_PORT, Node};
 use judge::crowd::{Crowd, CrowdOptions, Logins, Memory};
 use judge::metrics::QueueWork;
 use judge::probe::Witnesses;
+use parking_lot::Mutex;
 use ticket::id::UserId;
 use ticket::sign::SigningKey;
 use ticket::user::{Login, User};
 use tokio::task::JoinHandle;
+use world::net::Net;
 use world::{Clock, NodeId, UnixMs};
 
 use crate::client_faults::Burst;
+use crate::drill::Names;
 use crate::env::clock::SimClock;
 use crate::env::net::sim_net;
 use crate::env::processor::TURNS_PER_S;
@@ -25,6 +28,7 @@ use crate::event::resource_key;
 use crate::host::access_recorder::AccessRecorder;
 use crate::host::listener::Listener;
 use crate::host::login_service::LoginService;
+use crate::host::one_name::{NAME, OneName};
 use crate::knobs::{Knobs, Purpose, stream};
 use crate::run_state::RunState;
 
@@ -94,11 +98,34 @@ impl CrowdHost {
         if openers == self.nodes { Vec::new() } else { openers }
     }
 
+    /// Returns the address at which phones reach a node: its site port, or the one that a proxy would call.
+    fn address(&self, node: &Node) -> String {
+        if self.knobs.is_proxied { node.edge.clone() } else { format!("{}:{HTTPS_PORT}", node.id) }
+    }
+
+    fn one_name(&self, recorder: &Arc<AccessRecorder>, first_user: u64) -> Arc<dyn Net> {
+        Arc::new(OneName {
+            net: sim_net(),
+            nodes: self.nodes.iter().map(|node| (node.id, self.address(node))).collect(),
+            chance: Mutex::new(stream(self.seed, Purpose::Addresses, first_user)),
+            recorder: Arc::clone(recorder),
+        })
+    }
+
     fn start(&self, first_user: u64, users: u64, workers: usize, shakes_per_second: u32, seed: u64) -> Crowd {
         let token = |place| self.token(self.user(place), None);
         let logins = (self.knobs.allowances && first_user == 1).then(|| self.login_service());
         let openers = self.openers();
-        let nodes: Vec<NodeId> = self.nodes.iter().chain(&openers).map(|node| node.id).collect();
+        // A surge aims at one node.
+        let has_one_name = self.knobs.names == Names::One && self.nodes.len() > 1;
+        let known: &[Node] = if has_one_name { &[] } else { &self.nodes };
+        let nodes: Vec<NodeId> = known.iter().chain(&openers).map(|node| node.id).collect();
+        let shared = Arc::clone(&self.shared);
+        let recorder =
+            Arc::new(AccessRecorder { shared, nodes, logins: logins.clone(), unsent: Mutex::default() });
+        let net = if has_one_name { self.one_name(&recorder, first_user) } else { sim_net() };
+        let addresses = known.iter().map(|node| self.address(node));
+        let are_phones = self.knobs.is_drill && first_user == 1;
         // Bursts come over HTTP: a node gives one address few links.
         let are_linked = self.knobs.linked && first_user == 1;
         let links = self.nodes.iter().filter(|_| are_linked).filter_map(|node| node.link.clone());
@@ -109,21 +136,23 @@ impl CrowdHost {
             greedy_one_in: self.knobs.greedy_one_in,
             workers,
             shakes_per_second,
-            arrives_at_random: self.knobs.steady_opens,
-            edges: self.nodes.iter().map(|node| node.edge.clone()).collect(),
+            arrives_at_random: self.knobs.steady_opens || are_phones,
+            edges: addresses.chain(has_one_name.then(|| NAME.to_owned())).collect(),
+            zones: known.iter().map(|node| node.id.zone()).collect(),
+            stays: are_phones,
             links: links.collect(),
             openers: openers.iter().map(|node| node.edge.clone()).collect(),
             seed,
             partitions: self.knobs.partitions,
             witnesses: Witnesses::default(),
             faults: Arc::clone(&self.shared.client_faults.devices),
-            logins: logins.clone().map(|service| service as Arc<dyn Logins>),
-            log: Some(Arc::new(AccessRecorder { shared: Arc::clone(&self.shared), nodes, logins })),
+            logins: logins.map(|service| service as Arc<dyn Logins>),
+            log: Some(recorder),
             // Links carry no resources, and a burst is short.
             resource_key: downloads.then(|| resource_key().verifying_key()),
         };
         let clock: Arc<dyn Clock> = Arc::new(SimClock::default());
-        Crowd::start(options, (first_user..first_user + users).map(token).collect(), &sim_net(), &clock)
+        Crowd::start(options, (first_user..first_user + users).map(token).collect(), &net, &clock)
     }
 
     /// Starts the users of a burst, beside those who are there.

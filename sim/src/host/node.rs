@@ -20,7 +20,7 @@ use crate::env::backend::EngineBackend;
 use crate::env::clock::SimClock;
 use crate::env::disk::SimDisk;
 use crate::env::net::sim_net_of;
-use crate::env::processor::{Processor, Served};
+use crate::env::processor::{EDGE_PORT, LINK_PORT, Processor, Served};
 use crate::env::storage::SimStorage;
 use crate::event::Minted;
 use crate::host::purse_recorder::Recorded;
@@ -98,6 +98,15 @@ impl Site {
 
     pub fn name(&self) -> String {
         self.id.to_string()
+    }
+
+    /// Returns the ports at which the node serves users.
+    pub fn user_ports(&self) -> Vec<u16> {
+        let cluster = self.cluster.lock();
+        let Some(node) = cluster.node(self.id).ok().filter(|node| node.has_users()) else {
+            return Vec::new();
+        };
+        [EDGE_PORT, LINK_PORT].into_iter().chain(cluster.site_port(node)).collect()
     }
 
     pub fn disk(&self) -> SimDisk {

@@ -52,15 +52,15 @@ pub(crate) async fn obey(tools: Arc<Tools>, mut orders: mpsc::UnboundedReceiver<
 async fn carry_out(tools: &Tools, call: OperatorCall) -> bool {
     use ErrorKind::{Conflict, Denied, Invalid, NotFound, Refused, Unverified};
     let shared = &tools.shared;
-    let (chosen, may_force) = match call.order {
-        Order::Advised(zone) => (advised(tools, zone).await, false),
-        order => (Ok(order), true),
+    let chosen = match call.order {
+        Order::Advised(zone) => advised(tools, zone).await,
+        order => Ok(order),
     };
     let order = *chosen.as_ref().unwrap_or(&call.order);
     let call = OperatorCall { order, ..call };
     let id = shared.evidence().commands.invoke(shared.moment(), OPERATOR_CLIENT, None, call);
     let answer = match chosen {
-        Ok(order) => send(tools, order, may_force).await,
+        Ok(order) => send(tools, order).await,
         Err(failure) => Err(failure),
     };
     let outcome = match answer {
@@ -94,24 +94,23 @@ async fn advised(tools: &Tools, zone: ZoneId) -> Result<Order, OpError> {
     Ok(order)
 }
 
-async fn send(tools: &Tools, order: Order, may_force: bool) -> Result<OperatorReply, OpError> {
+async fn send(tools: &Tools, order: Order) -> Result<OperatorReply, OpError> {
     let connected = &*tools.connected;
-    let mut was_forced = false;
     let (changed, said) = match order {
         Order::Failover(zone) | Order::Restore(zone) => {
             let verb = if order == Order::Failover(zone) { "failover" } else { "restore" };
             let ask =
                 |force| zone::request(connected, zone, verb, ZoneRequest { force, ..because("simulated") });
             let outcome = match ask(false).await {
-                // The operator forces the failover of a serving zone, which is the worst case.
-                Err(refusal) if may_force && refusal.reason() == Some(&Reason::ZoneServing { zone }) => {
+                // A zone that is half alive still serves. For a healthy one, force is the worst case.
+                Err(refusal) if refusal.reason() == Some(&Reason::ZoneServing { zone }) => {
                     tools.shared.happened("failover-refused-without-force");
-                    was_forced = true;
                     ask(true).await?
                 }
                 answer => answer?,
             };
-            let mut said = format!("zone {zone} is {} at epoch {}", outcome.state, outcome.epoch);
+            let part = if order == Order::Failover(zone) { "failed over" } else { "restored" };
+            let mut said = format!("zone {zone} is {part}");
             if order == Order::Restore(zone) && !outcome.nodes_down.is_empty() {
                 tools.shared.happened("restored-with-nodes-down");
                 said += &format!(", without {}", list(&outcome.nodes_down));
@@ -151,5 +150,5 @@ async fn send(tools: &Tools, order: Order, may_force: bool) -> Result<OperatorRe
             (tools.set_sponsor(sponsor, UNSET).await?, format!("sponsor {sponsor} takes part"))
         }
     };
-    Ok(OperatorReply { changed, was_forced, said })
+    Ok(OperatorReply { changed, said })
 }

@@ -11,6 +11,7 @@ use rand::RngExt;
 use world::NodeId;
 
 use super::{Nemesis, all_names, both, pairs};
+use crate::env::wires::{self, Way};
 use crate::host::{APPS, BANK, CROWD, OPERATOR};
 use crate::schedule::{Fault, Kind};
 use crate::stage::Stage;
@@ -106,6 +107,8 @@ impl Links {
                 continue;
             }
             changed = true;
+            let uncut = if held { Way::Held } else { Way::Open };
+            wires::set(one, other, if cut_forward || cut_back { Way::Cut } else { uncut });
             if before.held {
                 sim.release(one, other);
             }

@@ -20,7 +20,7 @@ use crate::host::node::{Push, Site};
 use crate::host::orders::Given;
 use crate::knobs::Scenario;
 use crate::schedule::fault::{Aim, Effect};
-use crate::schedule::loss::expected_of_advice;
+use crate::schedule::loss::expected_in_loss;
 use crate::schedule::{Command, Expect, Fault, Kind};
 use crate::stage::Stage;
 use crate::target::Target;
@@ -184,7 +184,7 @@ impl Nemesis {
         let Command { order, mut expect, times, .. } = *command;
         if expect == Expect::Any
             && self.knobs.scenario == Scenario::Event
-            && let Some(certain) = expected_of_advice(&self.schedule, &self.knobs.topology.voters(), command)
+            && let Some(certain) = expected_in_loss(&self.schedule, &self.knobs.topology.voters(), command)
         {
             expect = certain;
             self.count("advice-judged");

@@ -32,13 +32,7 @@ mod tests {
 
     #[test]
     fn a_command_that_does_not_come_to_what_is_expected_is_seen() {
-        let done = || {
-            Outcome::Done(OperatorReply {
-                changed: true,
-                was_forced: false,
-                said: "b is failed over".to_owned(),
-            })
-        };
+        let done = || Outcome::Done(OperatorReply { changed: true, said: "b is failed over".to_owned() });
         let refused = || Outcome::Refused("no".to_owned());
         for (wanted, outcome, expected) in [
             (Expect::Any, Outcome::Unknown, None),

@@ -45,6 +45,11 @@ pub fn week_steps(seed: u64, what: &Deviations) -> Result<Option<Vec<Step>>, OpE
 pub(super) fn run(seed: u64, steps: Vec<Step>) -> Summary {
     let mut week = Week::set(seed, steps);
     let ending = guarded(|| drive(&mut week));
+    if let Ending::Failed(why) = ending {
+        std::mem::forget(week);
+        let scenario = Scenario::Week.name().to_owned();
+        return Summary { scenario, simulator_failure: Some(why), ..Summary::default() };
+    }
     let mut invariants = vec![judge::hosts(&ending)];
     invariants.extend(week.verdicts());
     let diary = week.diary();

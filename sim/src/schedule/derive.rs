@@ -20,10 +20,10 @@ const MIX_STREAM: u64 = 1 << 32;
 const AMENDMENTS_STREAM: u64 = MIX_STREAM - 1;
 /// One class in this many is on.
 const ON_ONE_IN: u32 = 3;
-/// One seed in this many has slow survivors. Their episode fills most of the time for faults.
-const SLOW_SURVIVORS_ONE_IN: u32 = 16;
-/// One of the other seeds in this many loses a zone while nodes are down, which takes about as long.
-const NODES_DOWN_ONE_IN: u32 = 8;
+/// Classes whose episode fills most of the time for faults, so that a seed has at most one of them. Each is drawn
+/// for one in so many of the seeds that have none of those before it.
+const LONG_CLASSES: [(Class, u32); 3] =
+    [(Class::SlowSurvivors, 16), (Class::NodesDown, 8), (Class::ForgottenFailover, 8)];
 /// Maximum number of episodes of one class per 30 seconds.
 const INTENSITY_MAX: u32 = 4;
 /// Time that an intensity refers to.
@@ -37,7 +37,7 @@ pub fn mix(seed: u64, able: &[Class]) -> Mix {
     let mut chance = Seed::from_number(seed).stream(MIX_STREAM);
     let mut mix = Mix::new();
     let mut favourite = None;
-    for class in Class::ALL.iter().filter(|class| !matches!(class, Class::SlowSurvivors | Class::NodesDown)) {
+    for class in Class::ALL.iter().filter(|class| LONG_CLASSES.iter().all(|(long, _)| long != *class)) {
         let on = chance.random_ratio(1, ON_ONE_IN);
         // Few is as interesting as many: half of the classes that are on get one.
         let intensity = chance.random_range(1..=INTENSITY_MAX * 2).saturating_sub(INTENSITY_MAX).max(1);
@@ -50,9 +50,7 @@ pub fn mix(seed: u64, able: &[Class]) -> Mix {
         }
         favourite = favourite.max(Some((rank, *class)));
     }
-    for (class, one_in) in
-        [(Class::SlowSurvivors, SLOW_SURVIVORS_ONE_IN), (Class::NodesDown, NODES_DOWN_ONE_IN)]
-    {
+    for (class, one_in) in LONG_CLASSES {
         if able.contains(&class) && chance.random_ratio(1, one_in) {
             // I10 sets a deadline, and OP expects a certain advice, only if nothing else is wrong.
             if chance.random_ratio(1, 2) {

@@ -1,4 +1,4 @@
-//! Generates episodes: the faults of one class with their targets, and the operator's reactions. Four classes
+//! Generates episodes: the faults of one class with their targets, and the operator's reactions. Five classes
 //! combine several kinds of fault:
 //!
 //! ```text
@@ -13,12 +13,15 @@
 //!            a zone is lost while the disks of the others are slow, and often their lines too
 //!   nodes-down
 //!            a zone is lost while nodes of the others are dead or hang (episode/nodes_down.rs)
+//!   forgotten-failover
+//!            a zone is lost while another is still failed over (episode/forgotten.rs)
 //! ```
 //!
 //! Invariant: a node is down for one reason at a time, and only one zone's disks are damaged. An episode that
 //! does not fit into the schedule is dropped.
 
 mod amendments;
+mod forgotten;
 mod nodes_down;
 
 use std::ops::RangeInclusive;
@@ -82,7 +85,12 @@ impl Class {
         stops
             || matches!(
                 self,
-                Class::Blackout | Class::Zone | Class::Amnesia | Class::SlowSurvivors | Class::NodesDown
+                Class::Blackout
+                    | Class::Zone
+                    | Class::Amnesia
+                    | Class::SlowSurvivors
+                    | Class::NodesDown
+                    | Class::ForgottenFailover
             )
     }
 }
@@ -100,6 +108,7 @@ impl<'a> Builder<'a> {
             Class::Surge => self.surge(chance),
             Class::SlowSurvivors => self.slow_survivors(chance),
             Class::NodesDown => self.nodes_down(chance),
+            Class::ForgottenFailover => self.forgotten_failover(chance),
             class if class.takes_nodes_down() => self.outage(class, operated, chance),
             Class::Partition | Class::OneWay | Class::Flap | Class::Hold | Class::Latency | Class::Loss => {
                 self.link(class, operated, chance);
@@ -451,7 +460,8 @@ fn kind(class: Class, chance: &mut Stream) -> (Kind, i64) {
         | C::Zombie
         | C::Surge
         | C::SlowSurvivors
-        | C::NodesDown => {
+        | C::NodesDown
+        | C::ForgottenFailover => {
             unreachable!("{class} has its own episodes")
         }
     }

@@ -1,5 +1,5 @@
 //! Finds the loss of a zone that I10 covers in a schedule, and the time that the other zones have to recover.
-//! It also says which advice an operator must get during a loss.
+//! It also says which answers an operator must get during a loss.
 //!
 //! Invariant: the deadline follows from the schedule and the settings alone, not from what the nodes did.
 
@@ -24,6 +24,9 @@ pub(crate) const ELECTION_SYNCS: u64 = 12;
 pub(crate) const NOTICED_MS: u64 = 3_000;
 /// Time for two `zone list` and a failover, each of which waits for silent nodes.
 pub(crate) const ADVICE_MS: u64 = 6_000;
+/// Time until a failed-over zone serves in place of a lost one: an election, two surveys that wait for the lost zone,
+/// and the patience of those who decide.
+pub(crate) const STEPS_IN_WITHIN_MS: u64 = 8_000;
 
 /// Loss of a zone that the other two must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,27 +55,24 @@ pub fn first_loss(faults: &[Fault], raft: Raft) -> Option<Loss> {
     })
 }
 
-/// Returns the outcome that following the advice must have: a lost zone is failed over, and no other zone is.
+/// Returns the outcome that a command must have: no failover is advised, and that of the lost zone is accepted.
 /// `None` unless one zone is lost, and the only other faults so far are dead or hung nodes that are no `voters`.
-pub(crate) fn expected_of_advice(
-    schedule: &Schedule,
-    voters: &[NodeId],
-    command: &Command,
-) -> Option<Expect> {
-    let Order::Advised(asked) = command.order else { return None };
+pub(crate) fn expected_in_loss(schedule: &Schedule, voters: &[NodeId], command: &Command) -> Option<Expect> {
+    let (Order::Advised(asked) | Order::Failover(asked)) = command.order else { return None };
     let done_ms = command.at_ms + ADVICE_MS;
     let is_harmless = |fault: &Fault| fault.silences() && !voters.iter().any(|voter| fault.hits(*voter));
     let faults = schedule.faults.iter().filter(|fault| fault.from_ms < done_ms && !is_harmless(fault));
     let [loss] = faults.collect::<Vec<_>>()[..] else { return None };
     let [Target::Zone(lost)] = loss.place[..] else { return None };
     let is_lost = loss.silences() && loss.from_ms + NOTICED_MS <= command.at_ms && done_ms <= loss.to_ms;
-    let interferes = |other: &&Command| match other.order {
-        Order::Advised(zone) => zone == asked,
-        order => matches!(order, Order::Failover(_) | Order::Restore(_)),
-    };
-    let so_far = schedule.commands.iter().filter(|other| other.at_ms <= command.at_ms);
-    let is_first = so_far.filter(interferes).map(|other| other.times).sum::<u32>() == 1;
-    (is_lost && is_first).then_some(if asked == lost { Expect::Done } else { Expect::Refused })
+    let is_earlier = |other: &&Command| other.at_ms <= command.at_ms && !std::ptr::eq(*other, command);
+    let mut earlier = schedule.commands.iter().filter(is_earlier);
+    let is_first = !earlier.any(|other| matches!(other.order, Order::Failover(_) | Order::Restore(_)));
+    match command.order {
+        _ if !is_lost || !is_first => None,
+        Order::Advised(_) => Some(Expect::Refused),
+        _ => (asked == lost).then_some(Expect::Done),
+    }
 }
 
 fn is_slowness(fault: &Fault) -> bool {

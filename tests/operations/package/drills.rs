@@ -28,22 +28,21 @@ fn run_in(dir: &Path, hongbao: &Path, line: &str) -> Ran {
 #[test]
 fn a_partition_drill_runs_on_the_sample_event_from_the_unpacked_package() {
     let dir = unpacked();
-    let line = format!("drill run zone-cut-off {SAMPLE} --scheme A --report drill.html -o json");
+    let line = format!("drill run zone-cut-off {SAMPLE} --scheme A --report drill.html --lang zh -o json");
     let report = run_in(dir.path(), &dir.path().join("usr/bin/hongbao"), &line).expect(0).json();
     assert_eq!(report["faults"]["partition"], 1);
     assert_eq!(report["scale"]["event"]["packets"], 1_508_000);
     assert_eq!(report["scale"]["event"]["struck_slot"], "2230-main-rain");
 
-    let spells = report["users"]["spells"].as_array().expect("spells");
-    assert!(
-        spells.iter().any(|spell| spell["zone"] == "b" && spell["symptom"] == "no-packets"),
-        "{spells:?}"
-    );
+    let zones = report["users"]["zones"].as_array().expect("zones");
+    assert_eq!(zones[1]["zone"], "b", "{zones:?}");
+    assert!(zones.iter().all(|zone| zone["opens"]["longest_ms"].as_u64() > Some(0)), "{zones:?}");
     let slots = report["left_behind"]["slots"].as_array().expect("slots");
-    assert_eq!(slots.len(), 4);
+    assert_eq!(slots.len(), 2);
     assert!(slots.iter().all(|slot| slot["estimate"]["amount_fen"].is_u64()), "{slots:?}");
     let page = fs::read_to_string(dir.path().join("drill.html")).expect("a report");
-    for words in ["hongbao zone failover b", "hongbao zone restore b", "Estimate for the real event"] {
+    for words in ["可用区 b 对手机关闭端口", "无需任何操作", "若实际活动中的故障与演练中一样长"]
+    {
         assert!(page.contains(words), "{words:?} is not in {page}");
     }
 }

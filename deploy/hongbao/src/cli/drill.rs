@@ -22,6 +22,8 @@ pub fn run(words: &[OsString], format: Format) -> Result<()> {
         format!("the simulator {} is missing: {hint}", simulator.display())
     })?;
     let output: &[&str] = if format == Format::Json { &["--output=json"] } else { &[] };
-    let failed = Command::new(&simulator).arg("drill").args(output).args(words).exec();
+    let mut command = Command::new(&simulator);
+    command.env("HONGBAO_LANG", shell::language::chosen().tag());
+    let failed = command.arg("drill").args(output).args(words).exec();
     Err(OpError::new(ErrorKind::Other, format!("starting {}: {failed}", simulator.display())))
 }

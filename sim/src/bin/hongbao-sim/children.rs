@@ -1,7 +1,7 @@
 //! Runs each seed in a child process.
 //!
-//! Invariant: a child that dies without a summary counts as a failed seed, with its last output as the
-//! reason. A child that cannot start is an error of the command.
+//! Invariant: a child that dies without a summary is a failure of the simulator, unless the code under test
+//! panicked first. A child that cannot start is an error of the command.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,9 +11,9 @@ use std::sync::mpsc;
 use admin::error::{Context, ErrorKind, OpError};
 use parking_lot::Mutex;
 use sim::Scratch;
-use sim::run::{Deviations, FIRST_PANIC, Summary, unjudged};
+use sim::run::{Deviations, Panic, Summary, died};
 
-use super::options;
+use super::{Failure, options};
 
 /// A run allocates and frees small pieces all the time. These settings let glibc keep what it has instead of
 /// returning it to the kernel, which saves a tenth of a run's time.
@@ -48,9 +48,9 @@ pub fn run(seed: u64, what: &Deviations, trace: Option<&Path>) -> Result<Summary
             format!("the process for seed {seed} exited without a summary:\n{}", tail(&errors)),
         )),
         _ => {
-            let first = errors.lines().find(|line| line.starts_with(FIRST_PANIC));
-            let why = first.map_or_else(|| tail(&errors), ToOwned::to_owned);
-            Ok(unjudged(seed, &options(what)?, format!("the process died ({}): {why}", output.status)))
+            let panic = printed.lines().find_map(|line| serde_json::from_str::<Panic>(line).ok());
+            let why = format!("its process died ({}) {}", output.status, tail(&errors));
+            Ok(died(seed, &options(what)?, panic.as_ref(), why.trim_end().to_owned()))
         }
     }
 }
@@ -60,16 +60,43 @@ fn tail(text: &str) -> String {
     lines[lines.len().saturating_sub(12)..].join("\n")
 }
 
-/// Returns an error that lists the failed seeds, if there are any.
-pub fn none_broken(seeds: &[u64]) -> Result<(), OpError> {
-    if seeds.is_empty() {
-        return Ok(());
+/// The seeds of a command that did not pass.
+#[derive(Default)]
+pub struct Unpassed {
+    broken: Vec<String>,
+    /// Seeds in which the simulator itself failed.
+    unjudged: Vec<String>,
+}
+
+impl Unpassed {
+    pub fn note(&mut self, summary: &Summary) {
+        if summary.simulator_failure.is_some() {
+            self.unjudged.push(summary.seed.to_string());
+        } else if !summary.ok {
+            self.broken.push(summary.seed.to_string());
+        }
     }
-    let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
-    Err(OpError::new(
-        ErrorKind::InvariantBroken,
-        format!("invariants were broken in these seeds: {}", seeds.join(" ")),
-    ))
+
+    pub fn count(&self) -> usize {
+        self.broken.len() + self.unjudged.len()
+    }
+
+    /// Fails if there are any. A broken invariant decides the exit code, because it matters more.
+    pub fn conclude(self) -> Result<(), Failure> {
+        let unjudged = (!self.unjudged.is_empty()).then(|| {
+            format!(
+                "the simulator itself failed in these seeds: {}. They say nothing about hongbao's behaviour. If \
+                 the machine did not run out of memory or time, please report the output above",
+                self.unjudged.join(" ")
+            )
+        });
+        if self.broken.is_empty() {
+            return unjudged.map_or(Ok(()), |message| Err(Failure::Simulator(message)));
+        }
+        let mut message = format!("invariants were broken in these seeds: {}", self.broken.join(" "));
+        message.extend(unjudged.map(|unjudged| format!("; {unjudged}")));
+        Err(OpError::new(ErrorKind::InvariantBroken, message).into())
+    }
 }
 
 /// Does `work` for every item, `jobs` at a time, and passes the results to `done` in order of the items.

@@ -10,17 +10,22 @@ use serde_json::json;
 use shell::output::{Format, print_line, print_text};
 use shell::pipes::write_error;
 use sim::drill_files::{self, CHECKOUT_DRILLS, OwnFiles, SHIPPED};
-use sim::report_page;
 use sim::run::{Deviations, Summary};
+use sim::{report_page, report_text};
 use world::disk::{Disk, RealDisk};
+use world::text::Language;
 
-use super::children;
+use super::children::Unpassed;
+use super::{Failure, children};
 
 #[derive(Args)]
 pub struct DrillArgs {
     /// Print a table, or one JSON object per drill
     #[arg(short, long, value_enum, default_value_t, global = true)]
     output: Format,
+    /// Language of the report: `en` or `zh` [default: the locale's]
+    #[arg(long, global = true, env = "HONGBAO_LANG", value_name = "LANG")]
+    lang: Option<Language>,
     #[command(subcommand)]
     command: DrillCommand,
 }
@@ -38,7 +43,7 @@ enum DrillCommand {
         /// Name of a drill
         drill: PathBuf,
     },
-    /// Run a drill and check the invariants; exits with 11 if one is broken
+    /// Run a drill and check the invariants; exits with 11 if one is broken, and with 13 if the simulator fails
     #[command(visible_alias = "replay")]
     Run {
         /// Name of a drill, or the path of a drill file
@@ -57,38 +62,40 @@ enum DrillCommand {
     },
 }
 
-pub fn run(args: DrillArgs) -> Result<(), OpError> {
+pub fn run(args: DrillArgs) -> Result<(), Failure> {
+    shell::language::choose(args.lang);
+    let language = shell::language::chosen();
     match args.command {
-        DrillCommand::List { dir } => list(dir.as_deref(), args.output),
+        DrillCommand::List { dir } => Ok(list(dir.as_deref(), args.output, language)?),
         DrillCommand::Show { drill } => {
             let text = drill_files::text(&drill)?;
-            match args.output {
-                Format::Table => print_text(&text),
-                Format::Json => print_text(&json!({ "text": text }).to_string()),
-            }
+            let text = match args.output {
+                Format::Table => text,
+                Format::Json => json!({ "text": text }).to_string(),
+            };
+            Ok(print_text(&text)?)
         }
         DrillCommand::Run { drill, own, seed, seeds, report } => {
             let read = drill_files::read(&drill, &own)?;
             report.as_deref().map(check_folder).transpose()?;
             let first = seed.unwrap_or(read.seed);
             let what = Deviations { drill: Some(drill), own, ..Deviations::default() };
-            let mut broken = Vec::new();
+            let mut unpassed = Unpassed::default();
             for seed in first..first.saturating_add(seeds) {
                 let seconds = read.length_ms().div_ceil(1_000);
-                write_error(&format!(
-                    "seed {seed}: simulating {seconds} s, and then the closing of the books\n"
+                write_error(&language.pick(
+                    format!("seed {seed}: simulating {seconds} s, and then the closing of the books\n"),
+                    format!("种子 {seed}：正在模拟 {seconds} 秒的活动，然后结账\n"),
                 ));
                 let summary = children::run(seed, &what, None)?;
-                show(&summary, args.output)?;
+                show(&summary, args.output, language)?;
                 if let (Some(report), Some(story)) = (&report, &summary.story) {
-                    let written = RealDisk.publish(report, report_page(story).as_bytes());
+                    let written = RealDisk.publish(report, report_page(story, language).as_bytes());
                     written.context(ErrorKind::Other, format!("writing {}", report.display()))?;
                 }
-                if !summary.ok {
-                    broken.push(seed);
-                }
+                unpassed.note(&summary);
             }
-            children::none_broken(&broken)
+            unpassed.conclude()
         }
     }
 }
@@ -108,7 +115,7 @@ fn files_in(dir: &Path) -> Result<Vec<(String, PathBuf)>, OpError> {
     Ok(files.iter().filter_map(drill).collect())
 }
 
-fn list(dir: Option<&Path>, output: Format) -> Result<(), OpError> {
+fn list(dir: Option<&Path>, output: Format, language: Language) -> Result<(), OpError> {
     let in_checkout = Some(Path::new(CHECKOUT_DRILLS)).filter(|dir| dir.is_dir());
     let drills = match dir.or(in_checkout) {
         Some(dir) => files_in(dir)?,
@@ -117,23 +124,25 @@ fn list(dir: Option<&Path>, output: Format) -> Result<(), OpError> {
     for (name, path) in drills {
         let drill = drill_files::read(&path, &OwnFiles::default())?;
         let row = json!({ "name": name, "title": drill.title, "seed": drill.seed });
-        print_line(output, &row, |_| format!("{name:24} {}", drill.title))?;
+        print_line(output, &row, |_| format!("{name:26} {}", language.pick(&drill.title, &drill.title_zh)))?;
     }
     Ok(())
 }
 
-fn show(summary: &Summary, output: Format) -> Result<(), OpError> {
+fn show(summary: &Summary, output: Format, language: Language) -> Result<(), OpError> {
     let mut object = json!(Summary { story: None, ..summary.clone() });
     if let Some(story) = &summary.story {
         object["timeline"] = json!(story.timeline);
+        object["zones"] = json!(story.spells);
         object["scale"] = json!(story.scale);
         object["users"] = json!(story.users);
         object["left_behind"] = json!(story.left_behind);
         object["steps"] = json!(story.steps);
     }
-    print_line(output, &object, |_| match &summary.story {
-        Some(story) => story.to_string(),
-        None => {
+    print_line(output, &object, |_| match (&summary.story, &summary.simulator_failure) {
+        (Some(story), _) => report_text(story, language),
+        (None, Some(why)) => format!("seed {}: the simulator failed: {why}", summary.seed),
+        (None, None) => {
             let reasons: Vec<&str> =
                 summary.invariants.iter().map(|verdict| verdict.detail.as_str()).collect();
             format!("seed {}: the drill did not finish: {}", summary.seed, reasons.join("; "))

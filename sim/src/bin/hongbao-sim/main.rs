@@ -32,6 +32,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// CPU time within one step after which the watchdog aborts the run.
 const STALLED_AFTER_CPU_MS: u64 = 40_000;
+/// Exit code of a failure of the simulator itself.
+const SIMULATOR_FAILED: u8 = 13;
 
 #[derive(Parser)]
 #[command(name = "hongbao-sim", version, about = "Run hongbao in a deterministic simulation")]
@@ -42,7 +44,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run seeds and check the invariants; exits with 11 if one is broken
+    /// Run seeds and check the invariants; exits with 11 if one is broken, and with 13 if the simulator fails
     Run(many::RunArgs),
     /// Run each seed twice and compare the traces byte for byte
     Meta {
@@ -108,23 +110,40 @@ fn options(what: &Deviations) -> Result<Options, OpError> {
     Ok(Options { what: what.clone(), schedule, drill, scratch: None })
 }
 
-fn main() -> ExitCode {
-    let done = match Cli::parse().command {
-        Command::Run(args) => many::run(&args),
-        Command::Meta { seeds, what } => many::meta(&seeds, &what),
-        Command::Mutants(args) => mutants::run(&args),
-        Command::Shrink(args) => shrink::run(&args),
-        Command::Drill(args) => drills::run(args),
-        Command::Child { seed, trace, scratch, what } => child(seed, trace.as_deref(), scratch, &what),
-        Command::Zone { mutant, cluster, node } => zone(mutant, &cluster, node),
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            shell::pipes::write_error(&format!("hongbao-sim: {failure}\n"));
-            shell::exit::code(failure.kind)
-        }
+/// The reason why a command did not succeed.
+enum Failure {
+    Command(OpError),
+    /// The simulator itself failed, with this message.
+    Simulator(String),
+}
+
+impl From<OpError> for Failure {
+    fn from(error: OpError) -> Failure {
+        Failure::Command(error)
     }
+}
+
+fn main() -> ExitCode {
+    let (message, code) = match execute(Cli::parse().command) {
+        Ok(()) => return ExitCode::SUCCESS,
+        Err(Failure::Command(error)) => (error.to_string(), shell::exit::code(error.kind)),
+        Err(Failure::Simulator(message)) => (message, ExitCode::from(SIMULATOR_FAILED)),
+    };
+    shell::pipes::write_error(&format!("hongbao-sim: {message}\n"));
+    code
+}
+
+fn execute(command: Command) -> Result<(), Failure> {
+    match command {
+        Command::Run(args) => many::run(&args)?,
+        Command::Meta { seeds, what } => many::meta(&seeds, &what)?,
+        Command::Mutants(args) => mutants::run(&args)?,
+        Command::Shrink(args) => shrink::run(&args)?,
+        Command::Drill(args) => drills::run(args)?,
+        Command::Child { seed, trace, scratch, what } => child(seed, trace.as_deref(), scratch, &what)?,
+        Command::Zone { mutant, cluster, node } => zone(mutant, &cluster, node)?,
+    }
+    Ok(())
 }
 
 /// Runs one seed here and prints its summary as one line of JSON.

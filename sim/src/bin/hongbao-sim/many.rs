@@ -12,7 +12,8 @@ use shell::pipes::write_error;
 use shell::progress::Meter;
 use sim::run::{Deviations, Summary, week_steps};
 
-use super::{Seeds, children};
+use super::children::Unpassed;
+use super::{Failure, Seeds, children};
 
 #[derive(Args)]
 pub struct RunArgs {
@@ -31,38 +32,38 @@ pub struct RunArgs {
     what: Deviations,
 }
 
-pub fn run(args: &RunArgs) -> Result<(), OpError> {
+pub fn run(args: &RunArgs) -> Result<(), Failure> {
     let seeds: Vec<u64> = args.seeds.range().collect();
     if args.trace.is_some() && seeds.len() != 1 {
-        return Err(OpError::new(ErrorKind::Invalid, "--trace records a single seed: remove --seeds"));
+        return Err(OpError::new(ErrorKind::Invalid, "--trace records a single seed: remove --seeds").into());
     }
     week_steps(args.seeds.seed, &args.what)?;
     let meter = Meter::bar(Some(args.seeds.seeds));
-    let mut broken = Vec::new();
+    let mut unpassed = Unpassed::default();
     let mut summaries = Vec::new();
     let work = |seed: &u64| children::run(*seed, &args.what, args.trace.as_deref());
-    children::in_order(&seeds, args.jobs, work, |seed, result| {
-        if !result.as_ref().is_ok_and(|summary| summary.ok) {
-            broken.push(*seed);
-        }
-        match result {
-            Ok(summary) => {
-                meter.suspend(|| print_line(args.output, &summary, line))?;
-                summaries.push(summary);
-            }
-            Err(failure) => meter.suspend(|| write_error(&format!("{failure}\n"))),
-        }
-        meter.advance(1, |done| format!("{done} of {} seeds, {} broken", seeds.len(), broken.len()));
+    children::in_order(&seeds, args.jobs, work, |_, summary| {
+        let summary = summary?;
+        unpassed.note(&summary);
+        meter.suspend(|| print_line(args.output, &summary, line))?;
+        summaries.push(summary);
+        meter.advance(1, |done| format!("{done} of {} seeds, {} failed", seeds.len(), unpassed.count()));
         Ok(())
     })?;
     drop(meter);
     if args.output == Format::Table && seeds.len() > 1 {
         conclude(&summaries)?;
     }
-    children::none_broken(&broken)
+    unpassed.conclude()
 }
 
 fn line(summary: &Summary) -> String {
+    if let Some(why) = &summary.simulator_failure {
+        return format!(
+            "seed {:>6}  the simulator failed: {why}\n    replay: {}",
+            summary.seed, summary.replay
+        );
+    }
     let faults: Vec<String> = summary.faults.iter().map(|(name, n)| format!("{name} {n}")).collect();
     let mut text = format!(
         "seed {:>6}  {:5}  {:6}  {} nodes  {:>6.1} s simulated, {:>5.1} s real, speed {:>5.1}  {:>5} operations  {}",

@@ -81,11 +81,16 @@ fn try_one(mutant: Mutant, args: &MutantsArgs) -> Result<Row, OpError> {
     for number in 0..args.seeds {
         let seed = args.seed + number;
         let summary = children::run(seed, &with, None)?;
-        let Some(broken) = summary.invariants.into_iter().find(|verdict| !verdict.held) else { continue };
+        let broken = summary.invariants.into_iter().find(|verdict| !verdict.held);
+        // The simulator's own hosts assert what they read, so a mutant may make one of them panic.
+        let of_hosts = summary.simulator_failure.map(|why| ("hosts".to_owned(), why));
+        let Some((oracle, detail)) = broken.map(|verdict| (verdict.id, verdict.detail)).or(of_hosts) else {
+            continue;
+        };
         // A seed that also fails without the mutant proves nothing.
         if children::run(seed, &without, None)?.ok {
-            let oracle = Some(broken.id);
-            let detail = Some(broken.detail);
+            let oracle = Some(oracle);
+            let detail = Some(detail);
             return Ok(Row { name, found: true, seeds_needed: Some(number + 1), oracle, detail });
         }
     }

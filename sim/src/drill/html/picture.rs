@@ -5,31 +5,37 @@
 use std::ops::Range;
 
 use world::ZoneId;
+use world::text::Language;
 
+use crate::drill::answers::symptom;
 use crate::drill::lanes::Condition;
-use crate::drill::story::{Entry, Story, Subject};
+use crate::drill::story::{Entry, Shift, Story, Subject};
 use crate::drill::terminal::marks;
+use crate::drill::words::{tenths, zone_name};
 use crate::schedule::span;
 
 const WIDTH: u64 = 960;
 /// Margins around the lanes.
-const LEFT: u64 = 72;
+const LEFT: u64 = 120;
 const RIGHT: u64 = 16;
-const TOP: u64 = 44;
+const TOP: u64 = 36;
 const BOTTOM: u64 = 46;
-const LANE_HEIGHT: u64 = 30;
-/// Distance from the top of one lane to the top of the next.
-const LANE_PITCH: u64 = 58;
-/// Upper end of the slots' bands, and their distance from the axis.
+/// Upper end of the slots' bands.
 const BAND_TOP: u64 = 28;
-const BAND_GAP: u64 = 8;
-/// Distance of a failover's bar from its lane, and its height.
-const FAILOVER_GAP: u64 = 2;
-const FAILOVER_HEIGHT: u64 = 7;
-const BAR_WIDTH_MIN: u64 = 2;
+/// Height of a zone's lane, and the room above it.
+const ZONE_LANE: Size = Size { height: 30, gap: 16 };
+/// The same for the lanes that belong to a zone, and for that of the faults.
+const THIN_LANE: Size = Size { height: 12, gap: 4 };
+const BAR_WIDTH_MIN: u64 = 3;
 /// Minimum width of a bar that shows its label.
-const LABELLED_WIDTH_MIN: u64 = 46;
+const LABELLED_WIDTH_MIN: u64 = 64;
 const TICKS_MAX: u64 = 9;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Size {
+    height: u64,
+    gap: u64,
+}
 
 pub struct Picture {
     pub width: u64,
@@ -46,20 +52,20 @@ pub struct Picture {
 }
 
 pub struct Lane {
-    pub zone: ZoneId,
+    pub label: String,
+    pub is_zone: bool,
     pub y: u64,
-    pub conditions: Vec<Bar>,
-    pub failovers: Vec<Bar>,
+    pub height: u64,
+    pub bars: Vec<Bar>,
 }
 
 /// Interval of time.
 pub struct Bar {
+    pub class: &'static str,
     pub name: String,
     pub times: String,
     pub x: u64,
-    pub y: u64,
     pub width: u64,
-    pub height: u64,
 }
 
 /// Point in time.
@@ -68,12 +74,23 @@ pub struct Marker {
     pub text: String,
 }
 
+/// Stacks lanes from the top down.
+struct Layout<'a> {
+    story: &'a Story,
+    language: Language,
+    lanes: Vec<Lane>,
+    bottom: u64,
+}
+
 impl Picture {
-    pub fn of(story: &Story) -> Picture {
-        let bottom = lane_top(story.zones.len());
-        let band = BAND_TOP..bottom - BAND_GAP;
-        let slots =
-            story.slots.iter().map(|slot| Bar::new(story, &slot.name, slot.from_ms..slot.to_ms, &band));
+    pub fn of(story: &Story, language: Language) -> Picture {
+        let mut layout = Layout { story, language, lanes: Vec::new(), bottom: TOP };
+        let label = language.pick("fault", "故障");
+        let faults =
+            story.faults_ms.iter().map(|time_ms| layout.bar("fault", label, time_ms.clone())).collect();
+        layout.add(label, THIN_LANE, faults);
+        story.zones.iter().for_each(|zone| layout.add_zone(*zone));
+        let bottom = layout.bottom + ZONE_LANE.gap;
         let tick = |at_ms| Marker { x: x_of(story, at_ms), text: span(at_ms) };
         Picture {
             width: WIDTH,
@@ -81,65 +98,93 @@ impl Picture {
             left: LEFT,
             top: BAND_TOP,
             bottom,
-            slots: slots.collect(),
-            ticks: marks(story.end_ms.max(1), TICKS_MAX).map(tick).collect(),
-            lanes: story
-                .zones
+            slots: story
+                .slots
                 .iter()
-                .enumerate()
-                .map(|(row, zone)| lane(story, *zone, lane_top(row)))
+                .map(|slot| layout.bar("band", &slot.name, slot.from_ms..slot.to_ms))
                 .collect(),
-            commands: markers(story, Subject::Operator),
-            violations: markers(story, Subject::Violation),
+            ticks: marks(story.end_ms.max(1), TICKS_MAX).map(tick).collect(),
+            commands: layout.markers(Subject::Operator),
+            violations: layout.markers(Subject::Violation),
+            lanes: layout.lanes,
         }
+    }
+}
+
+impl Lane {
+    /// Returns the baseline of its texts.
+    pub fn baseline(&self) -> u64 {
+        self.y + self.height / 2 + 4
     }
 }
 
 impl Bar {
-    fn new(story: &Story, name: &str, time_ms: Range<u64>, y: &Range<u64>) -> Bar {
-        let x = x_of(story, time_ms.start);
-        Bar {
-            name: name.to_owned(),
-            times: format!("{} to {}", span(time_ms.start), span(time_ms.end)),
-            x,
-            y: y.start,
-            width: (x_of(story, time_ms.end) - x).max(BAR_WIDTH_MIN),
-            height: y.end - y.start,
-        }
-    }
-
     pub fn middle(&self) -> u64 {
         self.x + self.width / 2
     }
 
-    /// Returns true if the bar of a zone's condition shows its name.
-    pub fn is_labelled(&self) -> bool {
-        self.name != Condition::Up.name() && self.width >= LABELLED_WIDTH_MIN
+    pub fn has_room_for_name(&self) -> bool {
+        self.width >= LABELLED_WIDTH_MIN
     }
 }
 
-fn lane(story: &Story, zone: ZoneId, y: u64) -> Lane {
-    let upper = y..y + LANE_HEIGHT;
-    let spells = story.spells.iter().filter(|spell| spell.zone == zone);
-    let conditions =
-        spells.map(|spell| Bar::new(story, spell.condition.name(), spell.from_ms..spell.to_ms, &upper));
-    let lower_y = upper.end + FAILOVER_GAP;
-    let lower = lower_y..lower_y + FAILOVER_HEIGHT;
-    let shifts = story.shifts.iter().filter(|shift| shift.zone == zone);
-    let failovers = shifts.map(|shift| Bar::new(story, "failed over", shift.from_ms..shift.to_ms, &lower));
-    Lane { zone, y, conditions: conditions.collect(), failovers: failovers.collect() }
-}
+impl Layout<'_> {
+    /// Adds a lane, unless it is empty.
+    fn add(&mut self, label: &str, size: Size, bars: Vec<Bar>) {
+        if !bars.is_empty() {
+            let y = self.bottom + size.gap;
+            self.lanes.push(Lane {
+                label: label.to_owned(),
+                is_zone: size == ZONE_LANE,
+                y,
+                height: size.height,
+                bars,
+            });
+            self.bottom = y + size.height;
+        }
+    }
 
-fn markers(story: &Story, subject: Subject) -> Vec<Marker> {
-    let marker = |entry: &Entry| Marker {
-        x: x_of(story, entry.at_ms),
-        text: format!("{}: {}", span(entry.at_ms), entry.what),
-    };
-    story.timeline.iter().filter(|entry| entry.who == subject).map(marker).collect()
-}
+    fn add_zone(&mut self, zone: ZoneId) {
+        let Layout { story, language, .. } = *self;
+        let condition =
+            |condition: Condition, time_ms| self.bar(condition.shown().1, condition.word(language), time_ms);
+        let spells = story.spells.iter().filter(|spell| spell.zone == zone);
+        let conditions = spells.map(|spell| condition(spell.condition, spell.from_ms..spell.to_ms)).collect();
+        self.add(&zone_name(zone, language), ZONE_LANE, conditions);
+        self.add_shifts(zone, "away", language.pick("failed over", "已切出"), &story.failovers);
+        self.add_shifts(zone, "closed", language.pick("ports closed", "端口关闭"), &story.closures);
+        let affected = story.users.spells.iter().filter(|spell| spell.zone == zone);
+        let bars = affected
+            .map(|spell| self.bar("hit", symptom(spell.symptom, language), spell.from_ms..spell.to_ms));
+        self.add(language.pick("users affected", "用户受影响"), THIN_LANE, bars.collect());
+    }
 
-fn lane_top(row: usize) -> u64 {
-    TOP + LANE_PITCH * row as u64
+    fn add_shifts(&mut self, zone: ZoneId, class: &'static str, label: &str, shifts: &[Shift]) {
+        let own = shifts.iter().filter(|shift| shift.zone == zone);
+        let bars = own.map(|shift| self.bar(class, label, shift.from_ms..shift.to_ms)).collect();
+        self.add(label, THIN_LANE, bars);
+    }
+
+    fn bar(&self, class: &'static str, name: &str, time_ms: Range<u64>) -> Bar {
+        let x = x_of(self.story, time_ms.start);
+        let times =
+            format!("{} – {}", tenths(time_ms.start, self.language), tenths(time_ms.end, self.language));
+        Bar {
+            class,
+            name: name.to_owned(),
+            times,
+            x,
+            width: (x_of(self.story, time_ms.end) - x).max(BAR_WIDTH_MIN),
+        }
+    }
+
+    fn markers(&self, subject: Subject) -> Vec<Marker> {
+        let marker = |entry: &Entry| Marker {
+            x: x_of(self.story, entry.at_ms),
+            text: format!("{}: {}", tenths(entry.at_ms, self.language), entry.text(self.language)),
+        };
+        self.story.timeline.iter().filter(|entry| entry.who == subject).map(marker).collect()
+    }
 }
 
 fn x_of(story: &Story, at_ms: u64) -> u64 {

@@ -99,7 +99,7 @@ fn a_long_script_is_simulated_around_the_slot_that_the_operator_names() {
     let scale = scale("zone-kill", &event(1, 1_000_000, &[5; 20]), Some("s12"));
     let ids: Vec<&str> = scale.slots.iter().map(|slot| &*slot.id).collect();
     assert_eq!(ids, ["s10", "s11", "s12", "s13"]);
-    assert_eq!(scale.sentences()[1], "Slots: 4 of 20. The drill begins with slot s12.");
+    assert_eq!(scale.sentences(Language::English)[1], "Slots: 4 of 20. The drill begins with slot s12.");
 }
 
 #[test]
@@ -113,8 +113,9 @@ fn a_fault_does_not_outlast_a_slot_that_is_really_longer() {
 
 #[test]
 fn the_report_warns_if_scaling_drops_the_large_prizes() {
-    let warns =
-        |plan: &Plan| scale("key-leak", plan, None).sentences().iter().any(|it| it.starts_with("Money:"));
+    let warns = |plan: &Plan| {
+        scale("key-leak", plan, None).sentences(Language::English).iter().any(|it| it.starts_with("Money:"))
+    };
     assert!(!warns(&spring()));
     let mut plan = event(2, 100_000, &[100]);
     let prize = &mut plan.budget.batches[1];

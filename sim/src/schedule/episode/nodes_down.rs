@@ -1,10 +1,11 @@
-//! The episode in which a zone is lost while other nodes are dead or hang, and the operator follows `zone list`.
+//! The episode in which a zone is lost while other nodes are dead or hang, and the operator asks `zone list`.
 //!
 //! ```text
 //!   a2, c3    |------------ dead or hung -------------------|
 //!   zone b         |------ no power ------|
 //!   b2                                    |---- hangs ------|
-//!   operator            ^ advice for b, a          ^ advice for b
+//!   operator            ^ advice for b and a,      ^ advice for b
+//!                         and yet a failover of b
 //! ```
 //! Invariant: the voters of the other zones stay up, so they keep the quorum.
 
@@ -25,12 +26,13 @@ impl Builder<'_> {
         let mut zones = self.scene.zones();
         zones.shuffle(chance);
         let [lost, healthy, _] = zones[..] else { return };
-        let Some(loss) = self.room_of(NOTICED_MS + ADVICE_MS, &self.scene.nodes_of(lost), chance) else {
+        let Some(loss) = self.room_of(NOTICED_MS + ADVICE_MS + 1, &self.scene.nodes_of(lost), chance) else {
             return;
         };
         self.add(pick(&[Kind::Crash, Kind::PowerCut], chance), loss, vec![Target::Zone(lost)], 0);
         self.command(loss.from + NOTICED_MS, Order::Advised(lost), 1, Expect::Any);
         self.command(loss.from + NOTICED_MS, Order::Advised(healthy), 1, Expect::Any);
+        self.command(loss.from + NOTICED_MS + 1, Order::Failover(lost), 1, Expect::Any);
         self.command(loss.to + NOTICED_MS, Order::Advised(lost), 1, Expect::Any);
 
         let to = (loss.to + NOTICED_MS + ADVICE_MS).min(self.scene.ends_ms);
