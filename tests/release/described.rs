@@ -1,5 +1,6 @@
 //! The directory that `cluster init` of 0.4.0 wrote for real machines. No test calls its hosts.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -32,4 +33,16 @@ fn its_wrapped_keys_reach_the_bundles_of_the_nodes_and_the_treasury() {
         assert!(bundled(&home, node, "secrets/wallet.secret").starts_with("whsec_"));
     }
     assert!(bundled(&home, "treasury", "tls/treasury-office.key").contains("PRIVATE KEY"));
+}
+
+#[test]
+fn the_nodes_get_the_certificate_that_their_balancers_had() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let home = Release::V0_4.unpack("operator", dir.path());
+    types(&home, "cluster bundle").expect(0);
+    let certificate = fs::read_to_string(home.join("gala/tls/site.crt")).expect("readable");
+    for node in NODES {
+        assert_eq!(bundled(&home, node, "tls/site.crt"), certificate);
+        assert!(bundled(&home, node, "tls/site.key").contains("PRIVATE KEY"));
+    }
 }
