@@ -9,7 +9,7 @@ use world::UnixMs;
 
 use crate::drill::left_behind::{Finished, LeftBehind};
 use crate::drill::story::{Band, Story};
-use crate::drill::users::{Release, Users};
+use crate::drill::users::{Release, Users, without_thefts};
 use crate::drill::{Drill, advice};
 use crate::env::time::EPOCH_MS;
 use crate::stage::Stage;
@@ -28,7 +28,7 @@ pub(crate) fn story(drill: &Drill, seed: u64, stage: &Stage, end_ms: u64) -> Sto
     }
     story.commands(&evidence.commands);
     story.observe(drill, &evidence.doors);
-    story.users = Users::of(&evidence.visits, &releases);
+    story.users = Users::of(&without_thefts(&evidence.visits), &releases);
     story.steps = advice::steps(drill, &evidence.commands);
     if let Some(closing) = &evidence.closing {
         let build = stage.shared.editions.get(closing.edition);

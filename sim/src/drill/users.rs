@@ -141,6 +141,25 @@ impl Users {
     }
 }
 
+/// Returns the visits without the opens of altered or stolen tickets, for which no honest user waits.
+pub fn without_thefts(visits: &AccessHistory) -> AccessHistory {
+    let won: BTreeSet<(u64, &str)> = visits
+        .ops()
+        .iter()
+        .filter_map(|op| match (&op.call, op.reply()?) {
+            (AccessCall::Shake { user, .. }, AccessReply::Packet { ticket }) => {
+                Some((*user, ticket.as_str()))
+            }
+            _ => None,
+        })
+        .collect();
+    let is_honest = |op: &&AccessOp| match &op.call {
+        AccessCall::Open { user, ticket } => won.contains(&(*user, ticket.as_str())),
+        AccessCall::Shake { .. } => true,
+    };
+    AccessHistory { ops: visits.ops().iter().filter(is_honest).cloned().collect() }
+}
+
 /// Joins attempts into calls. An open is repeated until it is answered, also while an attempt is under way. A shake
 /// goes on only at once, or in place of one that the phone has stopped waiting for.
 fn calls(visits: &AccessHistory) -> Vec<Call> {
@@ -308,6 +327,16 @@ mod tests {
         let shakes = Calls { count: 1, slow: 0, failed: 0, longest_ms: 15 };
         let zones = vec![ZoneCalls { zone: node("b1").zone(), shakes, opens: Calls::default() }];
         assert_eq!(users(vec![refused, served], 0), Users { shakes, zones, ..Users::default() });
+    }
+
+    #[test]
+    fn only_the_open_of_a_ticket_that_its_user_won_counts() {
+        let won = attempt("b1", 0..5, shake(), Outcome::Done(AccessReply::Packet { ticket: "t".to_owned() }));
+        let own = attempt("b1", 5..9, open(), Outcome::Unknown);
+        let stolen =
+            attempt("b1", 5..9, AccessCall::Open { user: 2, ticket: "t".to_owned() }, Outcome::Unknown);
+        let honest = vec![won.clone(), own.clone()];
+        assert_eq!(without_thefts(&AccessHistory { ops: vec![won, stolen, own] }).ops, honest);
     }
 
     #[test]

@@ -38,8 +38,18 @@ fn event(batches: u32, packets_each: u64, shares: &[u32]) -> Plan {
     plan_of(budget.as_bytes(), &script)
 }
 
+/// A power cut in the third of four slots, with a command during it and one in the next slot.
+const OUTAGE: &str = r#"
+    title = "T"
+    fault = [{ at = "slot 3 + 2 s", for = "10 s", kind = "power-cut", where = ["b"] }]
+    command = [
+        { at = "slot 3 + 4 s", order = { failover = "b" } },
+        { at = "slot 4 + 6 s", order = { restore = "b" } },
+    ]"#;
+
+/// Fits an event into a drill, given its name or its text.
 fn fit(drill: &str, plan: &Plan, slot: Option<&str>) -> Result<Drill, String> {
-    let (_, text) = SHIPPED.iter().find(|(name, _)| *name == drill).expect("a shipped drill");
+    let text = SHIPPED.iter().find(|(name, _)| *name == drill).map_or(drill, |(_, text)| text);
     parse(text).expect("a valid drill").with_event(Choice { plan, scheme: "A", slot })
 }
 
@@ -56,7 +66,8 @@ fn every_shipped_drill_takes_events_of_any_size_and_the_planner_accepts_what_is_
         event(200, 500_000, &[5; 20]),
         event(2, 5_000_000_000, &[1, 1, 1, 1, 1, 1, 1, 93]),
     ];
-    for (name, plan) in SHIPPED.iter().flat_map(|(name, _)| plans.iter().map(move |plan| (*name, plan))) {
+    for ((name, text), plan) in SHIPPED.iter().flat_map(|drill| plans.iter().map(move |plan| (drill, plan))) {
+        let length_max_ms = parse(text).expect("a valid drill").length_ms().max(90_000);
         let drill = fit(name, plan, None).expect("it fits");
         assert!(validate(&drill.schedule, &drill.scene()).is_empty(), "{name}");
         let OwnEvent { inputs, scale } = drill.event.expect("an event");
@@ -65,14 +76,14 @@ fn every_shipped_drill_takes_events_of_any_size_and_the_planner_accepts_what_is_
         }
         let real: u64 = scale.slots.iter().map(|slot| slot.packets).sum();
         assert_eq!(inputs.packets(), real.div_ceil(scale.packet_divisor), "{name}: {scale:?}");
-        assert!(inputs.packets() <= 2_000, "{name}: {scale:?}");
-        assert!(drill.setting.ends_ms <= 90_000, "{name}: {scale:?}");
+        assert!(inputs.packets() <= PACKETS_PER_SECOND_MAX * length_max_ms / 1_000, "{name}: {scale:?}");
+        assert!(drill.setting.ends_ms <= length_max_ms, "{name}: {scale:?}");
     }
 }
 
 #[test]
 fn the_drill_strikes_the_busiest_slot_as_long_after_its_start_as_the_file_says() {
-    let drill = fit("zone-kill", &spring(), None).expect("it fits");
+    let drill = fit(OUTAGE, &spring(), None).expect("it fits");
     let scale = &drill.event.as_ref().expect("an event").scale;
     assert_eq!(scale.slots.len(), 4);
     assert_eq!(scale.struck_slot, "2230-main-rain");
@@ -96,7 +107,7 @@ fn a_drill_about_the_activation_begins_with_the_first_slot() {
 
 #[test]
 fn a_long_script_is_simulated_around_the_slot_that_the_operator_names() {
-    let scale = scale("zone-kill", &event(1, 1_000_000, &[5; 20]), Some("s12"));
+    let scale = scale(OUTAGE, &event(1, 1_000_000, &[5; 20]), Some("s12"));
     let ids: Vec<&str> = scale.slots.iter().map(|slot| &*slot.id).collect();
     assert_eq!(ids, ["s10", "s11", "s12", "s13"]);
     assert_eq!(scale.sentences(Language::English)[1], "Slots: 4 of 20. The drill begins with slot s12.");
@@ -104,7 +115,7 @@ fn a_long_script_is_simulated_around_the_slot_that_the_operator_names() {
 
 #[test]
 fn a_fault_does_not_outlast_a_slot_that_is_really_longer() {
-    let drill = fit("zone-cut-off", &spring(), None).expect("it fits");
+    let drill = fit(OUTAGE, &spring(), None).expect("it fits");
     let scale = drill.event.expect("an event").scale;
     let lengths_ms: Vec<u64> = scale.slots.iter().map(|slot| slot.simulated_ms).collect();
     assert_eq!(lengths_ms, [10_000, 10_000, 21_000, 10_000]);
@@ -126,13 +137,13 @@ fn the_report_warns_if_scaling_drops_the_large_prizes() {
 
 #[test]
 fn a_single_slot_lasts_until_the_zone_is_restored() {
-    let drill = fit("zone-kill", &event(1, 600, &[100]), None).expect("it fits");
+    let drill = fit(OUTAGE, &event(1, 600, &[100]), None).expect("it fits");
     assert_eq!(drill.event.expect("an event").scale.slots[0].simulated_ms, 21_000);
     assert!(drill.schedule.commands[1].at_ms < drill.setting.slots.end_ms());
 }
 
 #[test]
 fn an_unknown_slot_is_answered_with_the_nearest() {
-    let refusal = fit("zone-kill", &spring(), Some("2230-main")).expect_err("no such slot");
+    let refusal = fit(OUTAGE, &spring(), Some("2230-main")).expect_err("no such slot");
     assert_eq!(refusal, "the script has no slot \"2230-main\": did you mean \"2230-main-rain\"?");
 }
