@@ -10,6 +10,7 @@ mod phones;
 mod rain;
 mod speed;
 mod withdrawal;
+mod zones;
 
 use std::path::Path;
 
@@ -205,7 +206,7 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     };
 
     visit(&mut browser);
-    browser.until("probe.manifests > 1 && probe.claimed() === 1 && advert.firstChild?.naturalWidth > 0");
+    browser.until("probe.manifests > 2 && probe.claimed() === 1 && advert.firstChild?.naturalWidth > 0");
     browser.until("document.getElementById('status').textContent === 'Cedar Bank 祝你好运，再抢一个！'");
     let own_words = "[description, footer, code].reduce((all, { innerText }) => all.replace(innerText, ''), \
                      document.body.innerText).replace(/Cedar Bank|Lantern Night/g, '')";
@@ -213,7 +214,7 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     assert_eq!(browser.run("probe.inaccessible()"), json!([]));
     browser.until("probe.claimed(), probe.rested().length > 0");
     assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "throttling is obeyed");
-    browser.until("probe.lists > 1");
+    browser.until("probe.lists > 2");
     obeys_the_level(&mut browser);
 
     let damage = "async (cache) => { for (const file of await cache.keys()) await cache.put(file, new Response('<')); }";

@@ -1,5 +1,8 @@
 // Runs before the page: records its shakes, refuses its first requests for manifest and list, and has the test's checks.
 
+/** The client repeats a request at once, so only two refusals make a call fail. */
+const REFUSALS = 2;
+
 const probe = {
   shakes: [],
   manifests: 0,
@@ -30,9 +33,9 @@ addEventListener('message', ({ data }) => (probe.sponsorHas ??= data.has));
 
 const realFetch = fetch;
 if (self === top) globalThis.fetch = async (path, request) => {
-  if (path.endsWith('manifest') && probe.manifests++ === 0) return new Response('', { status: 503 });
+  if (path.endsWith('manifest') && probe.manifests++ < REFUSALS) return new Response('', { status: 503 });
   if (path.endsWith('packets')) {
-    if (probe.lists++ === 0) return new Response('', { status: 503 });
+    if (probe.lists++ < REFUSALS) return new Response('', { status: 503 });
     probe.wasToldOfList ??= document.getElementById('none').textContent.startsWith('暂时');
   }
   if (!path.endsWith('shake')) return realFetch(path, request);
