@@ -49,8 +49,8 @@ fn a_zone_that_stands_still_is_failed_over_and_restored() {
         assert_eq!(found["state"], "failed", "{list}");
         assert!(found["serving"] == false, "{list}");
         cluster.signal(&node, "CONT");
-        eventually("the status says that it claims nothing, and what ends it", || {
-            cluster.run("status").out.contains(&format!("`hongbao zone restore {lost}")).then_some(())
+        eventually("the status says that it is failed over, and what ends that", || {
+            cluster.run("status").out.contains(&format!("hongbao zone restore {lost} ")).then_some(())
         });
         eventually("it goes on, and is given its files back", || {
             let restored = zone(&cluster, "restore", lost);

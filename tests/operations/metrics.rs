@@ -78,9 +78,13 @@ fn metrics_have_rules_and_a_page_follow_an_event_and_tell_failures_of_the_system
     }
     assert!(total(&pages(), "hongbao_claims_total{outcome=\"granted\"}") >= 2.0);
 
+    // Their machines still accept connections, so a1 keeps its ports open.
+    cluster.signal("b1", "STOP");
+    cluster.signal("c1", "STOP");
+    let (status, _) = cluster.open("a1", &other, &late);
     cluster.kill("b1");
     cluster.kill("c1");
-    assert_eq!(cluster.open("a1", &other, &late).0, 503);
+    assert_eq!(status, 503);
     let of_a1 = |metric| total(&[metrics(&cluster, "a1")], metric);
     assert_eq!(of_a1(failures), 1.0);
     eventually("the node that is left serves no more", || (of_a1("hongbao_serving") == 0.0).then_some(()));

@@ -1,0 +1,67 @@
+//! Real nodes recognise a half-alive zone, and every screen offers the failover that takes it out.
+
+use serde_json::Value;
+use tests::zones::{self, Zones};
+use tests::{DevCluster, eventually, operate};
+
+const FAILOVER: &str = "hongbao zone failover b --force --reason 'zone b is half alive'";
+
+fn links(cluster: &DevCluster, node: &str) -> Value {
+    cluster.ask((node, "admin"), "GET /v1/status", &[], "").json().1["activity"]["links"].clone()
+}
+
+/// Waits until the other zones both report this of their links to zone b.
+fn await_links(cluster: &DevCluster, what: &str, is_so: impl Fn(&Value) -> bool) {
+    eventually(what, || ["a1", "c1"].into_iter().all(|node| is_so(&links(cluster, node)["b"])).then_some(()));
+}
+
+#[test]
+fn a_zone_that_keeps_stopping_is_offered_for_failover_and_not_for_restore() {
+    let cluster = DevCluster::up_without_payouts();
+    for _ in 0..3 {
+        await_links(&cluster, "b answers", |link| link["silent_ms"].as_u64().is_some_and(|ms| ms < 1_000));
+        cluster.signal("b1", "STOP");
+        await_links(&cluster, "b is silent", |link| link["silent_ms"].as_u64() > Some(3_000));
+        cluster.signal("b1", "CONT");
+    }
+    for screen in ["status", "zone list", "doctor"] {
+        eventually(screen, || {
+            let shown = cluster.run(screen).out;
+            println!("{shown}{}", links(&cluster, "a1"));
+            shown.contains(FAILOVER).then_some(())
+        });
+    }
+    eventually("a metric says so", || {
+        let pages =
+            tests::NODES.map(|node| cluster.ask((node, "admin"), "GET /metrics", &[], "").body).concat();
+        pages.contains("hongbao_zone_half_alive{of=\"b\",symptom=\"flapping\"} 1").then_some(())
+    });
+
+    cluster.run("zone failover b --force --yes").expect(0);
+    let status = eventually("status recalls the failover", || {
+        Some(cluster.run("status").out)
+            .filter(|out| out.contains("Zone b is failed over, and is half alive."))
+    });
+    assert!(!status.contains("hongbao zone"), "{status}");
+}
+
+#[test]
+#[ignore = "long: network namespaces"]
+fn a_zone_that_calls_the_others_and_cannot_be_called_is_offered_for_failover() {
+    if !zones::inside("a_zone_that_calls_the_others_and_cannot_be_called_is_offered_for_failover") {
+        return;
+    }
+    let zones = Zones::up(None);
+    eventually("all zones serve", || (operate(zones.dir(), "status").code == 0).then_some(()));
+    // Answers to b's own connections go to higher ports, and pass.
+    for node in ["a1", "c1"] {
+        zones::ip(&format!("-n {node} rule add to {} ipproto tcp dport 1-32767 blackhole", zones::host(1)));
+    }
+    for screen in ["status", "zone list"] {
+        let shown = eventually(screen, || {
+            Some(operate(zones.dir(), screen).out).filter(|out| out.contains(FAILOVER))
+        });
+        assert!(shown.contains("it reaches the other zones, but they do not reach it"), "{shown}");
+    }
+    operate(zones.dir(), "zone failover b --force --yes").expect(0);
+}
