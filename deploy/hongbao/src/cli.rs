@@ -86,7 +86,7 @@ struct Cli {
         hide_possible_values = true
     )]
     output: Format,
-    /// Language of templates, findings and files for finance: `en` or `zh` [default: the locale's]
+    /// Language of templates, findings, zones' states and files for finance: `en` or `zh` [default: the locale's]
     #[arg(long, global = true, env = "HONGBAO_LANG", value_name = "LANG")]
     lang: Option<Language>,
     #[command(subcommand)]

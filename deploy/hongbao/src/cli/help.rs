@@ -125,7 +125,7 @@ const EXAMPLES: &[&str] = &[
     "hongbao status --watch",
     "hongbao console --dir cluster",
     "hongbao doctor --dir cluster --build build",
-    "hongbao zone failover b --reason \"power failure\"",
+    "hongbao zone failover b --force --reason \"packet loss\"",
     "hongbao zone restore b",
     "hongbao queue stats",
     "hongbao queue peek --dead",
