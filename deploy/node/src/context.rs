@@ -117,9 +117,13 @@ pub struct AdminContext {
 }
 
 impl AdminContext {
-    /// Returns a client of the nodes that the cluster has now.
+    /// Returns a client of the nodes and public addresses that the cluster has now.
     pub fn connected(&self) -> Connected {
-        Connected::without_token(Cluster::clone(&self.nodes.cluster()), Arc::clone(&self.net))
+        let site = Option::clone(&self.nodes.site());
+        Connected::without_token(
+            Cluster { site, ..Cluster::clone(&self.nodes.cluster()) },
+            Arc::clone(&self.net),
+        )
     }
 
     /// Returns a client that may read what a viewer may: by this node's certificate, or else by the cluster's `token`.

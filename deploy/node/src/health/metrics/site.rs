@@ -16,9 +16,7 @@ pub(super) async fn call_site(admin: &AdminContext) -> Summary {
     if !is_control(admin) || admin.tls.is_none() {
         return Summary::default();
     }
-    let mut connected = admin.connected();
-    connected.cluster.site.clone_from(&admin.nodes.site());
-    site::watch(&connected).await
+    site::watch(&admin.connected()).await
 }
 
 pub(super) fn write_site(page: &mut Page, summary: &Summary) {
