@@ -58,6 +58,8 @@ pub(crate) fn schedule(mutant: Mutant) -> Option<Schedule> {
         Mutant::BacklogIgnored => include_str!("../tests/faults/late-crowd.json"),
         // A leader must hear that it was deposed before the producer finds its successor.
         Mutant::UnknownIsSuccess => include_str!("../tests/faults/deposed-leaders.json"),
+        // A settler's batches must fail together, and its acks reach the queue before their leases end.
+        Mutant::OtherBatchAcked => include_str!("../tests/faults/settler-cut-off.json"),
         _ => return None,
     };
     Some(serde_json::from_str(written).expect("a test plays this schedule"))
@@ -171,9 +173,7 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
         M::AllowanceIgnored | M::AllowanceNotCountersigned => Preset::new(EVENT, &[], give_allowances),
         M::RangeAckedPastFailure => Preset::new(QUEUE, &[], as_drawn),
         M::EnqueueBeforeSync => Preset::new(QUEUE, &[(Class::Amnesia, 6)], as_drawn),
-        M::OtherBatchAcked => {
-            Preset::new(EVENT, &[(Class::Backlog, 4), (Class::Crash, 6), (Class::Partition, 6)], narrow)
-        }
+        M::OtherBatchAcked => Preset::new(EVENT, &[], narrow),
         M::DailyLimitPerShard => Preset::new(EVENT, &[], |knobs| {
             narrow(knobs);
             knobs.payouts.limits.daily = Some(Fen::new(8_000));

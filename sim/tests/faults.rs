@@ -97,6 +97,8 @@ const FAULTS: &[(&str, Effects)] = &[
     ("run --scenario queue --schedule clocks-ahead.json", &[("delayed-with-clock-ahead", 1)]),
     // No message is lost while each zone in turn hears the others, but is not heard.
     ("run --scenario queue --schedule deposed-leaders.json", &[("one-way", 3)]),
+    // No open is lost when a settler is cut off while it works off a backlog.
+    ("run --scenario event --schedule settler-cut-off.json", &[("backlog-most", 20)]),
     // Packets keep flowing when a zone is far from the leader.
     ("run --scenario event --with crowd-in-a --i14 --schedule far-zone.json", &[("latency", 1)]),
     // The only zone with users is failed over, and then the quorum is lost: no packet leaves, and none had to.
