@@ -13,6 +13,7 @@ use replica::host::Host;
 use replica::identity::{FILE_NAME, LOG_DIR, STATE_DIR};
 use tokio::sync::mpsc;
 use world::background::spawn;
+use world::subject::NodeRole;
 use world::{GroupId, NodeId};
 
 use super::bank::BankLine;
@@ -106,7 +107,8 @@ impl Site {
         let Some(node) = cluster.node(self.id).ok().filter(|node| node.has_users()) else {
             return Vec::new();
         };
-        [EDGE_PORT, LINK_PORT].into_iter().chain(cluster.site_port(node)).collect()
+        let has_links = node.plays(NodeRole::Access) && node.plays(NodeRole::Opener);
+        [EDGE_PORT].into_iter().chain(has_links.then_some(LINK_PORT)).chain(cluster.site_port(node)).collect()
     }
 
     pub fn disk(&self) -> SimDisk {
