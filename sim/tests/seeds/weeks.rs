@@ -94,7 +94,7 @@ fn a_refund_waits_for_a_batch_of_opens_that_is_held_up() {
 #[test]
 fn deleting_an_event_lets_no_user_exceed_the_daily_limit() {
     // The second day pays what exceeded the limit on the first, so the event can be finished on a day of payments.
-    let steps = "limits,win-half,release,day,next-event,finish,delete,follow";
+    let steps = "limits,win,release,day,next-event,finish,delete,follow";
     let week = format!("{PROGRAM} run --seed 1798824743 --steps {steps}");
     let (_, said) = run(&format!("{week} --mutant deletion-forgets-day"), 11);
     assert!(said.contains("on one day, but the limit is 250"), "{said}");
