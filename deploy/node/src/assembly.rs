@@ -119,13 +119,10 @@ impl Running {
         let payments = Payments::new((kv.clone(), mirror.clone()), queue, clock(), store.clone(), batch_max);
         // Before the access role takes up the last tickets, which only one start may read.
         let ports = Ports::bind(&environment, &node, &cluster).await?;
-        let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);
         let access = AccessNode::start(settings.access, (Arc::clone(&kv), &mirror), disk(), clock());
-        let journals = Arc::new(JournalStore::new(id, Arc::clone(&store), disk(), Arc::clone(&kv)));
         let edge = Edge::new(settings.edge, Arc::clone(&access), Arc::clone(&payments) as _, clock());
         let payer = PayerRole::of(&cluster, &node, payer_parts(&environment, &kv, &store));
 
-        let is_isolated = watch::Sender::new(false);
         let own_zone = Arc::<OwnZone>::default();
         let context = Arc::new(AdminContext {
             node: id,
@@ -136,13 +133,13 @@ impl Running {
             machine: environment.machine(settings.listeners.edge.limits.connections),
             links: Arc::clone(&timekeeper.links),
             started_at: environment.clock.now(),
+            journals: Arc::new(JournalStore::new(id, Arc::clone(&store), disk(), Arc::clone(&kv))),
             kv,
             mirror,
             tally: Arc::default(),
             system_reads: groups.first.as_ref().map(|first| first.kv.system_reads()).unwrap_or_default(),
             store,
-            journals,
-            resources: Arc::new(resources),
+            resources: Arc::new(ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key)),
             janitor: Janitor::new(&node, disk()),
             host: Arc::clone(&host),
             placement,
@@ -153,7 +150,7 @@ impl Running {
             payments: Arc::clone(&payments),
             payer: payer.clone(),
             drained: watch::Sender::new(false),
-            user_ports: node.has_users().then(|| PortState::new(is_isolated.subscribe(), own_zone.is_out())),
+            user_ports: node.has_users().then(|| PortState::new(&own_zone)),
             own_zone,
             refusals: settings.listeners.refusals(),
             tls: environment.tls.clone(),
@@ -165,7 +162,7 @@ impl Running {
         let (mut services, failures) = Services::open(ports, limits, &groups, &edge, admin);
         let first_records = settings.first_records;
         let close_ports = services.users.stop_signal();
-        let background = Background { timekeeper, first_records, is_confirmed, is_isolated, close_ports };
+        let background = Background { timekeeper, first_records, is_confirmed, close_ports };
         let kv = groups.first.map(|first| first.kv);
         background.start(&mut services.tasks, (&context, kv.clone()), &node, &environment);
         Ok(Running { clock: clock(), host, access, payments, payer, kv, writer, services, failures, context })

@@ -18,6 +18,8 @@ use tokio::sync::watch;
 use world::background::stop_of;
 use world::net::{Connection, Incoming, Net, Port, Tls};
 
+use crate::peers::own_zone::OwnZone;
+
 /// Pause before a port that is taken is tried again. An upgrade hands port 443 over in this time.
 const LISTEN_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Time that the calls in a failed-over zone have to finish. Those of an isolated node cannot, and get none.
@@ -33,8 +35,12 @@ pub(crate) struct PortState {
 }
 
 impl PortState {
-    pub fn new(is_isolated: watch::Receiver<bool>, is_out: watch::Receiver<bool>) -> PortState {
-        PortState { is_isolated, is_out, blocked: Arc::default() }
+    pub fn new(zone: &OwnZone) -> PortState {
+        PortState {
+            is_isolated: zone.is_isolated.subscribe(),
+            is_out: zone.is_out(),
+            blocked: Arc::default(),
+        }
     }
 
     pub fn report(&self) -> UserPorts {

@@ -32,18 +32,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustls::crypto::CryptoProvider;
-use rustls::crypto::aws_lc_rs::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 use self::files::Files;
 pub use self::files::PublicCertificate;
+pub use self::keys::HttpVersion;
 use self::keys::Keys;
+pub(super) use self::keys::provider;
 use super::certificate::{Certificate, chain};
 use super::identity::{Fingerprint, PeerIdentity, Revoked, refused};
 use super::transport::Connection;
@@ -57,18 +56,6 @@ mod tests;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// First byte of a connection that begins with a handshake.
 const HANDSHAKE_RECORD: u8 = 22;
-
-/// Version of HTTP that a port chooses when a client offers both.
-///
-/// The choice is only advice, because a port goes by the first bytes that the client sends. That serves gRPC
-/// clients that offer both versions and then speak HTTP/2 whatever was chosen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HttpVersion {
-    #[serde(rename = "http/1.1")]
-    Http1,
-    #[serde(rename = "h2")]
-    Http2,
-}
 
 /// The certificates that a listener presents and requires.
 #[derive(Clone, Debug)]
@@ -296,23 +283,4 @@ impl Tls {
 pub fn check_key_pair(certificates: &[u8], key: &[u8]) -> io::Result<()> {
     let key = PrivateKeyDer::from_pem_slice(key).map_err(io::Error::other)?;
     CertifiedKey::from_der(chain(certificates)?, key, &provider()).map(drop).map_err(io::Error::other)
-}
-
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    // P-384 is left out. A server of rustls 0.23.49 would prefer it to the X25519 share that the client has
-    // already sent, which costs another round trip and 3 ms of processor time.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
-    // In the order of browsers. X25519 is no stronger than AES-128, which has ten rounds instead of fourteen.
-    let cipher_suites = vec![
-        cipher_suite::TLS13_AES_128_GCM_SHA256,
-        cipher_suite::TLS13_AES_256_GCM_SHA384,
-        cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
-        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
-        cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
-        cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
-        cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
-        cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-    ];
-    Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::aws_lc_rs::default_provider() })
 }

@@ -43,7 +43,6 @@ pub(super) struct Background {
     pub first_records: FirstRecords,
     /// True if the disk or a voter has confirmed the layout of `cluster.toml`.
     pub is_confirmed: bool,
-    pub is_isolated: watch::Sender<bool>,
     /// The signal that closes the users' ports.
     pub close_ports: watch::Sender<bool>,
 }
@@ -57,12 +56,12 @@ impl Background {
         node: &Node,
         environment: &Environment,
     ) {
-        let Background { timekeeper, first_records, is_confirmed, is_isolated, close_ports } = self;
+        let Background { timekeeper, first_records, is_confirmed, close_ports } = self;
         let AdminContext { cluster, kv, mirror, host, access, payments, journals, .. } = &**context;
         let Environment { net, outside, disk, clock, tls, .. } = environment;
         let arguments = (Arc::clone(mirror), Arc::clone(kv), Arc::clone(clock));
         tasks.run(arguments, |(mirror, kv, clock)| mirror.follow(kv, clock));
-        let rests = start_zone_watch(tasks, context, (node, outside), is_isolated);
+        let rests = start_zone_watch(tasks, context, node, outside);
         let connected = Connected::without_token(cluster.clone(), Arc::clone(net));
         let others = Arc::new(Neighbours { node: node.id, connected, nodes: Arc::clone(&context.nodes) });
         tasks.spawn(|stopped| {
@@ -123,13 +122,14 @@ impl Background {
 fn start_zone_watch(
     tasks: &mut Tasks,
     context: &Arc<AdminContext>,
-    (node, outside): (&Node, &Arc<dyn Net>),
-    is_isolated: watch::Sender<bool>,
+    node: &Node,
+    outside: &Arc<dyn Net>,
 ) -> watch::Receiver<bool> {
     let AdminContext { nodes, mirror, access, own_zone, drained, .. } = &**context;
     let arguments = (Arc::clone(own_zone), Arc::clone(mirror), node.id.zone());
     tasks.run(arguments, |(own_zone, mirror, zone)| own_zone.follow(mirror, zone));
     if let Some(ports) = context.user_ports.clone() {
+        let is_isolated = own_zone.is_isolated.clone();
         tasks.run((node.id, Arc::clone(nodes), Arc::clone(outside), is_isolated), reach::watch_isolation);
         tasks.run((Arc::clone(nodes), Arc::clone(access), ports), |(nodes, access, ports)| {
             site::announce(nodes, access, move || ports.is_blocked())

@@ -28,6 +28,8 @@ impl Known {
 pub(crate) struct OwnZone {
     known: parking_lot::Mutex<Known>,
     is_out: watch::Sender<bool>,
+    /// True while this node reaches no other zone; see `reach`.
+    pub is_isolated: watch::Sender<bool>,
 }
 
 impl OwnZone {

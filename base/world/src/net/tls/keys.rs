@@ -6,15 +6,17 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::{cipher_suite, kx_group};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{StoresServerSessions, WebPkiClientVerifier};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use serde::{Deserialize, Serialize};
 use tokio_rustls::TlsAcceptor;
 
 use super::files::{File, Files, PublicCertificate, content, facts, private_key, unfit, wrong};
 use super::revocation::RevocationCheck;
-use super::{HttpVersion, provider};
 use crate::UnixMs;
 use crate::net::certificate::{Certificate, chain};
 use crate::net::identity::Revoked;
@@ -23,6 +25,18 @@ use crate::subject::Subject;
 /// Names of the protocols in a handshake (ALPN).
 pub(super) const HTTP_1: &[u8] = b"http/1.1";
 pub(super) const HTTP_2: &[u8] = b"h2";
+
+/// Version of HTTP that a port chooses when a client offers both.
+///
+/// The choice is only advice, because a port goes by the first bytes that the client sends. That serves gRPC
+/// clients that offer both versions and then speak HTTP/2 whatever was chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HttpVersion {
+    #[serde(rename = "http/1.1")]
+    Http1,
+    #[serde(rename = "h2")]
+    Http2,
+}
 
 pub(super) struct Keys {
     pub client: Arc<ClientConfig>,
@@ -183,4 +197,23 @@ fn first_expiry(
         ends.extend(facts(file)?.iter().map(|certificate| (certificate.expires, public)));
     }
     Ok(ends.into_iter().min_by_key(|(expires, _)| *expires).expect("there is a certificate"))
+}
+
+pub(in crate::net) fn provider() -> Arc<CryptoProvider> {
+    // P-384 is left out. A server of rustls 0.23.49 would prefer it to the X25519 share that the client has
+    // already sent, which costs another round trip and 3 ms of processor time.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+    // In the order of browsers. X25519 is no stronger than AES-128, which has ten rounds instead of fourteen.
+    let cipher_suites = vec![
+        cipher_suite::TLS13_AES_128_GCM_SHA256,
+        cipher_suite::TLS13_AES_256_GCM_SHA384,
+        cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
+        cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+        cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+    ];
+    Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::aws_lc_rs::default_provider() })
 }
