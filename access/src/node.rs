@@ -3,6 +3,7 @@
 //! Invariant: the node seals nothing before the store has granted a boot epoch. It issues no record before
 //! the store has shown this process's claim of it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,6 +45,7 @@ pub struct AccessNode {
     clock: Arc<dyn Clock>,
     pub(crate) status: Arc<ArcSwap<StatusSnapshot>>,
     key_sets: Arc<SharedKeySets>,
+    pub(crate) proofs: ArcSwap<BTreeMap<String, String>>,
     pub traffic: UnsavedTraffic,
     stopping: AtomicBool,
     is_revoked: AtomicBool,
@@ -86,6 +88,7 @@ impl AccessNode {
             clock,
             status,
             key_sets,
+            proofs: ArcSwap::default(),
             traffic: UnsavedTraffic::default(),
             stopping,
             is_revoked: AtomicBool::new(false),
@@ -187,6 +190,11 @@ impl AccessNode {
     /// Sets the addresses that the event's description lists.
     pub fn set_addresses(&self, addresses: Vec<PublicAddress>) {
         self.issuer.addresses.store(Arc::new(addresses));
+    }
+
+    /// Sets the text files, by name, that prove whose domain it is.
+    pub fn set_proofs(&self, proofs: BTreeMap<String, String>) {
+        self.proofs.store(Arc::new(proofs));
     }
 
     /// Allows new packets until this uptime. Before the first call there is no such limit.

@@ -1,11 +1,12 @@
 //! Paths of the edge, with the answers to browsers' preflights and load balancers' probes.
 //!
-//! Invariant: every route has a row in [`world::rights`], and requires a session if that row says so.
+//! Invariant: every route has a row in [`world::rights`], and requires a session if that row says so. The proofs of a
+//! domain are no routes: the operator names them, and anybody may read them.
 
 use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::{StatusCode, header};
+use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
@@ -56,8 +57,8 @@ pub fn router(edge: Arc<Edge>) -> Router {
         })
         .route(&format!("{}{{method}}", grpc::SERVICE), post(grpc::serve))
         .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
+        .fallback(proof)
         .with_state(Arc::clone(&edge))
-        .fallback(|| async { NOT_FOUND })
         .method_not_allowed_fallback(|| async { METHOD_NOT_ALLOWED })
         .layer(middleware::from_fn_with_state(edge, admitted))
 }
@@ -71,6 +72,15 @@ async fn preflight() -> impl IntoResponse {
         (header::ACCESS_CONTROL_MAX_AGE, "86400"),
     ];
     (StatusCode::NO_CONTENT, allowed)
+}
+
+/// Serves a text file by which the operator proves whose domain it is. Any other path without a route is not found.
+async fn proof(State(edge): State<Arc<Edge>>, method: Method, uri: Uri) -> Response {
+    let name = uri.path().strip_prefix('/').filter(|_| method.is_safe());
+    match name.and_then(|name| edge.node.proofs.load().get(name).cloned()) {
+        Some(text) => ([(header::X_CONTENT_TYPE_OPTIONS, "nosniff")], text).into_response(),
+        None => NOT_FOUND.into_response(),
+    }
 }
 
 async fn description() -> impl IntoResponse {

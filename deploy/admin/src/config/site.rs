@@ -43,6 +43,9 @@ pub struct Site {
     /// Names that phones no longer call, so that a new certificate may drop them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub retired: BTreeSet<String>,
+    /// Text files that prove to WeChat whose domain it is, by name. The nodes serve them at the root.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub proofs: BTreeMap<String, String>,
 }
 
 /// An address that phones call: `hongbao.example.org`, with a port unless it is 443.
@@ -85,6 +88,16 @@ impl SiteAddress {
     pub fn socket(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
+}
+
+fn check_proof(name: &str) -> Result<(), String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    if name.strip_suffix(".txt").is_some_and(|stem| !stem.is_empty() && stem.bytes().all(is_plain)) {
+        return Ok(());
+    }
+    Err(format!(
+        "site.proofs: {name:?} is no name like \"MP_verify_x7Kq.txt\": write it in quotes, without a folder"
+    ))
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -216,6 +229,7 @@ impl Cluster {
     }
 
     pub(super) fn check_site(&self) -> Result<(), String> {
+        self.site.iter().flat_map(|site| site.proofs.keys()).try_for_each(|name| check_proof(name))?;
         let mut seen = BTreeSet::new();
         if let Some(twice) = self.site.iter().flat_map(Site::addresses).find(|address| !seen.insert(*address))
         {
@@ -329,6 +343,9 @@ mod tests {
     fn a_table_that_phones_could_not_use_is_refused() {
         let twice = with("nodes.a1 = 'x.org'\nnodes.b1 = 'x.org'").check_site().expect_err("one name");
         assert!(twice.contains("https://x.org is listed twice"), "{twice}");
+
+        let page = with("proofs.'index.html' = '<script>'").check_site().expect_err("no text file");
+        assert!(page.starts_with("site.proofs"), "{page}");
 
         let mut apart = with("shared = ['x.org']");
         apart.nodes[1].roles.remove(&NodeRole::Opener);

@@ -1,4 +1,4 @@
-//! Keeps the addresses in the event's description current, so that a new node or name restarts nobody.
+//! Keeps what the edge says of the table `[site]` current, so that a new node or name restarts nobody.
 //!
 //! Invariant: a `cluster.toml` that cannot be read changes nothing.
 
@@ -20,9 +20,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// the port, they may lead to that program, and are left out. Never returns.
 pub(crate) async fn announce(nodes: Arc<NodeList>, access: Arc<AccessNode>, is_blocked: impl Fn() -> bool) {
     loop {
-        let site = Option::clone(&nodes.site()).filter(|_| !is_blocked());
-        let addresses = site.map(|site| site.public_addresses(&nodes.cluster().nodes));
-        access.set_addresses(addresses.unwrap_or_default());
+        let site = Option::clone(&nodes.site()).unwrap_or_default();
+        let addresses = if is_blocked() { Vec::new() } else { site.public_addresses(&nodes.cluster().nodes) };
+        access.set_addresses(addresses);
+        access.set_proofs(site.proofs);
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
