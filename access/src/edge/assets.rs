@@ -37,7 +37,8 @@ const NOTICES: &str = include_str!("page/notices.js");
 /// The JavaScript client, which apps use too.
 const CLIENT: &str = include_str!("../../js/hongbao.js");
 
-/// The page's modules, each after those that it imports. An import takes one line and renames nothing.
+/// The page's modules, each after those that it imports. An import takes one line and renames nothing, and
+/// no line of code or of a string begins as a comment's does.
 const MODULES: &[&str] = &[
     CLIENT,
     include_str!("page/texts.js"),
@@ -57,8 +58,15 @@ const MODULES: &[&str] = &[
 /// All modules as one, so that each user of a crowd makes one request for them.
 pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
     let lines = MODULES.iter().flat_map(|module| module.split_inclusive('\n'));
-    lines.filter(|line| !line.starts_with("import ")).collect()
+    lines.filter(|line| !line.starts_with("import ") && !is_comment(line.trim())).collect()
 });
+
+/// Returns true if a line of a module is only a comment. The first screen is a fifth lighter without those.
+fn is_comment(line: &str) -> bool {
+    let has_code_after = line.split_once("*/").is_some_and(|(_, after)| !after.is_empty());
+    let is_of_block = line == "*" || ["/**", "* ", "*/"].iter().any(|start| line.starts_with(start));
+    line.starts_with("//") || (is_of_block && !has_code_after)
+}
 
 static WORKER: LazyLock<String> = LazyLock::new(|| with_versions(include_str!("page/worker.js"), '\''));
 
