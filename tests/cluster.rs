@@ -1,5 +1,6 @@
 //! Zones, nodes and their storage: setting them up, changing them and losing them.
 
+mod closed_ports;
 mod damaged_log;
 mod drain;
 mod failover;
@@ -10,5 +11,6 @@ mod old_file;
 mod placement;
 mod setup;
 mod shutdown;
+mod site;
 mod wall_clock;
 mod wiped_disk;

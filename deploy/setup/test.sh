@@ -24,6 +24,7 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
   "protobuf-compiler  the build of a client crate that tests use  command -v protoc" \
   "libprotobuf-dev  definitions that build includes  compgen -G /usr/include/google/protobuf/descriptor.proto" \
   "iproute2  tests that cut zones off in network namespaces  command -v ip" \
+  "nftables  tests that cut some ports, or one direction  command -v /usr/sbin/nft" \
   "faketime  the test of a node whose wall clock is wrong  command -v faketime" \
   "strace  the benchmark of a failover with slow disks  command -v strace" \
   "age  the test of wrapped keys  command -v age" \

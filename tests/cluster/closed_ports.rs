@@ -1,0 +1,160 @@
+//! When a node closes its ports for users, and when it must not: cuts, failovers, and a failover that is forgotten.
+
+use std::io::{ErrorKind, Read};
+use std::net::TcpStream;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tests::zones::{self, Zones};
+use tests::{DevCluster, Endpoint, NODES, PATIENCE, eventually, operate};
+
+/// Longer than a node takes to find that it is isolated.
+const LONG_SILENCE: Duration = Duration::from_secs(4);
+
+fn await_closed(address: &str) {
+    let refusal =
+        || TcpStream::connect(address).err().filter(|error| error.kind() == ErrorKind::ConnectionRefused);
+    eventually(&format!("{address} refuses connections"), refusal);
+}
+
+fn await_open(address: &str) {
+    eventually(&format!("{address} accepts connections"), || TcpStream::connect(address).ok());
+}
+
+fn report(dir: &str, node: &str) -> Value {
+    let file = Path::new(dir).join("cluster.toml");
+    let cluster = admin::config::Cluster::load(&file).expect("readable");
+    let address = cluster.node(node.parse().expect("a node")).expect("listed").admin.clone();
+    Endpoint { address, tls: cluster.tls_dir }.ask("GET /v1/status", &[], "").json().1
+}
+
+/// Returns the leader of each group, as a node knows them; `None` while one has none.
+fn leaders(dir: &str, node: &str) -> Option<Vec<String>> {
+    let report = report(dir, node);
+    report["groups"].as_array()?.iter().map(|group| Some(group["leader"].as_str()?.to_owned())).collect()
+}
+
+fn await_b_leads_nothing(dir: &str) {
+    eventually("a and c lead all groups", || {
+        leaders(dir, "a1").filter(|all| !all.contains(&"b1".to_owned()))
+    });
+}
+
+#[test]
+fn an_isolated_node_drops_its_users_and_comes_back_by_itself() {
+    if !zones::inside("an_isolated_node_drops_its_users_and_comes_back_by_itself") {
+        return;
+    }
+    let mut zones = Zones::up(None);
+    let edges: Vec<String> = zones.addresses.iter().map(|addresses| addresses.edge.clone()).collect();
+
+    zones.part(0, 1);
+    std::thread::sleep(LONG_SILENCE);
+    for node in NODES {
+        assert_eq!(report(zones.dir(), node)["user_ports"], json!({ "state": "open" }), "{node} reaches c");
+    }
+
+    let folder = zones.tls_dir();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let mut user =
+        runtime.block_on(tests::clients::net(&folder, "person").connect(&edges[1])).expect("connected");
+    zones.cut_off(1);
+    await_closed(&edges[1]);
+    let end = runtime.block_on(async {
+        let mut rest = Vec::new();
+        tokio::time::timeout(PATIENCE, tokio::io::AsyncReadExt::read_to_end(&mut user, &mut rest)).await
+    });
+    assert!(end.is_ok(), "the user's connection stays open");
+    assert_eq!(report(zones.dir(), "b1")["user_ports"], json!({ "state": "isolated" }));
+    for edge in [&edges[0], &edges[2]] {
+        TcpStream::connect(edge).expect("the other zones stay open");
+    }
+
+    zones.heal();
+    await_open(&edges[1]);
+}
+
+#[test]
+fn the_last_zone_stays_open_beside_stalled_nodes_and_closes_beside_dead_ones() {
+    let mut cluster = DevCluster::up();
+    let ports = ["edge", "link"].map(|port| cluster.field("c1", port));
+    let mut user = TcpStream::connect(&ports[0]).expect("it is open");
+    for node in ["a1", "b1"] {
+        cluster.signal(node, "STOP");
+    }
+    user.set_read_timeout(Some(LONG_SILENCE)).expect("set");
+    let silence = user.read(&mut [0]).expect_err("the connection stays");
+    assert_eq!(silence.kind(), ErrorKind::WouldBlock);
+
+    for node in ["a1", "b1"] {
+        cluster.kill(node);
+    }
+    ports.iter().for_each(|port| await_closed(port));
+    cluster.up_again();
+    ports.iter().for_each(|port| await_open(port));
+}
+
+#[test]
+fn a_failover_reaches_a_node_that_cannot_hear_the_quorum() {
+    if !zones::inside("a_failover_reaches_a_node_that_cannot_hear_the_quorum") {
+        return;
+    }
+    let mut zones = Zones::up(None);
+    let edge = zones.addresses[1].edge.clone();
+    zones.cut_store_off(1);
+    await_b_leads_nothing(zones.dir());
+    TcpStream::connect(&edge).expect("b1 still reaches the others' admin ports");
+
+    let outcome = operate(zones.dir(), "zone failover b --force --yes -o json").expect(0).json();
+    assert_eq!(outcome["not_told"], Value::Null, "{outcome}");
+    await_closed(&edge);
+    assert_eq!(report(zones.dir(), "b1")["user_ports"], json!({ "state": "failed_over" }));
+
+    zones.heal();
+    eventually("b is restored", || (operate(zones.dir(), "zone restore b --yes").code == 0).then_some(()));
+    await_open(&edge);
+}
+
+#[test]
+fn a_record_that_the_quorum_never_stored_closes_no_node_that_hears_it() {
+    let cluster = DevCluster::up();
+    let forged = json!({ "format": 1, "state": "failed", "epoch": 99, "reason": "", "at_ms": 0 }).to_string();
+    assert_eq!(cluster.ask(("b1", "admin"), "POST /v1/zones/b/record", &[], &forged).status, 200);
+    assert_eq!(cluster.ask(("b1", "admin"), "POST /v1/zones/a/record", &[], &forged).status, 400);
+    // On a busy machine the store may have been late, and then has the last word a moment later.
+    eventually("b1 is open", || (report(cluster.dir(), "b1")["failed_over"] == false).then_some(()));
+    await_open(&cluster.field("b1", "edge"));
+}
+
+#[test]
+fn a_failed_over_zone_serves_and_leads_nothing_unless_another_is_lost() {
+    let mut cluster = DevCluster::up();
+    cluster.begin(&cluster.build("gala", &[]), 600);
+    let edge = cluster.field("b1", "edge");
+    cluster.win_and_open("b1", "b1", &cluster.user(1));
+    eventually("b leads a group", || {
+        cluster.run("zone undrain b");
+        leaders(cluster.dir(), "a1").filter(|all| all.contains(&"b1".to_owned()))
+    });
+
+    cluster.run("zone failover b --force --yes").says(0, &["serves no user and leads no group"]);
+    await_closed(&edge);
+    await_b_leads_nothing(cluster.dir());
+
+    cluster.kill("a1");
+    await_open(&edge);
+    // More than the stock that it may have kept.
+    for user in 2..12 {
+        cluster.win_and_open("b1", "b1", &cluster.user(user));
+    }
+    let zone = &cluster.json("zone list")["zones"][1];
+    assert_eq!((&zone["state"], &zone["steps_in"]), (&json!("failed"), &json!(true)), "{zone}");
+
+    cluster.up_again();
+    await_closed(&edge);
+    await_b_leads_nothing(cluster.dir());
+    eventually("b is restored", || (cluster.run("zone restore b --yes").code == 0).then_some(()));
+    await_open(&edge);
+    cluster.win_and_open("b1", "b1", &cluster.user(12));
+}
