@@ -2,8 +2,9 @@
 # Shakes at one node beside nginx, which answers the same requests with a constant of equal length. Both are measured in
 # turn, with the servers on one core and the client on another:
 #
-#   tls    winning shakes of named users over HTTP/1.1, as from apps; then one user's repeated shake from h2load, which
-#          offers HTTP/2 and HTTP/1.1 as browsers do, and lets each server choose
+#   tls    at the port for phones: winning shakes of named users over HTTP/1.1, as from apps; then one user's repeated shake
+#          from h2load, which offers HTTP/2 and HTTP/1.1 as browsers do, and lets each server choose; then new
+#          connections with one shake each, to an ECDSA and to an RSA certificate
 #   runs   winning shakes without TLS
 #   links  shakes over long links without TLS, also beside Redis, which pops a packet for each new user with a script
 #
@@ -14,6 +15,7 @@ program=$1
 nginx=/usr/sbin/nginx
 deploy/setup/system.sh "nginx  the comparison of shakes with nginx  command -v $nginx" \
   "redis-server  the comparison of long links with Redis  command -v redis-server" \
+  "openssl  the RSA certificate of that comparison  command -v openssl" \
   "nghttp2-client  h2load, which stands in for browsers  command -v h2load"
 rounds=${ROUNDS:-20}
 seconds=${SECONDS_EACH:-1}
@@ -66,16 +68,30 @@ us_each() {
   awk -v ticks=$(($(ticks "$1") - $2)) -v second="$(getconf CLK_TCK)" -v count="$3" \
     'BEGIN { printf "%.2f", ticks * 1e6 / second / count }'
 }
+# Gives the nodes of the cluster in $1 the site's certificate from the files $2.crt and $2.key.
+show_certificate() {
+  cp "$2.key" "$1/tls/site.key"
+  cp "$2.crt" "$1/tls/site.crt"
+}
+# Restarts the cluster in $1 with ports for phones, as `cluster apply` installs it. a1's is $site.
+site=127.0.0.1:18444
+open_site() {
+  "$program" dev down --dir "$1" >&2
+  show_certificate "$1" "$1/tls/a1"
+  printf '\n[site]\nnodes = { a1 = "%s", b1 = "127.0.0.1:18445", c1 = "127.0.0.1:18446" }\n' $site >>"$1/cluster.toml"
+  $server "$program" dev up --no-backup --dir "$1" -o json >"$work/up.json"
+}
 # Starts the cluster named $1 and its event; further words go to `dev up`. Sets `at` and `pid`.
 raise() {
   local build=$work/$1.build
   at=(--dir "$work/$1")
   "$program" plan build --budget "$work/budget.csv" --script "$work/script.toml" --scheme A --out "$build" >&2
   $server "$program" dev up --no-backup "${at[@]}" "${@:2}" -o json >"$work/up.json"
+  [ "$1" != secured ] || open_site "$work/$1"
   pid=$(values pid "$work/up.json" | sed -n 1p)
   "$program" deploy keys "${at[@]}" --build "$build" >&2
   "$program" deploy push "${at[@]}" --build "$build" >&2
-  "$program" deploy activate "${at[@]}" --build "$build" --start-in 3 --slot $((runs * (2 * seconds + 4) + 60)) --yes >&2
+  "$program" deploy activate "${at[@]}" --build "$build" --start-in 3 --slot $((runs * (2 * seconds + 8) + 60)) --yes >&2
   "$program" rules set "${at[@]}" finish_percent=1 pace_percent=10000 quota_per_s=4294967295 user_interval_ms=0 \
     --reason "a comparison" --yes >&2
 }
@@ -85,6 +101,8 @@ raise secured
 body='{"outcome":"packet","ticket":"'$(printf 't%.0s' {1..120})'","kind":"logo","history":"'$(printf 'h%.0s' {1..44})'"}'
 port=18080
 tls_port=18443
+rsa_port=18447
+openssl req -x509 -noenc -newkey rsa:2048 -days 1 -subj /CN=rsa -keyout "$work/rsa.key" -out "$work/rsa.crt" 2>/dev/null
 cat >"$work/nginx.conf" <<END
 # One process, as one worker is.
 master_process off;
@@ -105,6 +123,13 @@ $(for kind in client_body proxy fastcgi uwsgi scgi; do echo "  ${kind}_temp_path
     ssl_certificate_key $work/secured/tls/a1.key;
     location = /v1/shake { default_type application/json; return 200 '$body'; }
   }
+  server {
+    listen 127.0.0.1:$rsa_port backlog=4096 ssl http2;
+    ssl_protocols TLSv1.3;
+    ssl_certificate $work/rsa.crt;
+    ssl_certificate_key $work/rsa.key;
+    location = /v1/shake { default_type application/json; return 200 '$body'; }
+  }
 }
 END
 $server "$nginx" -e "$work/nginx.log" -c "$work/nginx.conf" &
@@ -116,33 +141,53 @@ done
 kill -0 "$peer" 2>/dev/null || { say "nginx did not start:"; cat "$work/nginx.log" >&2; exit 1; }
 
 say "$("$nginx" -v 2>&1) beside $("$program" --version), $rounds rounds of $seconds s each"
-$client "$program" bench shake "${at[@]}" --use-up shakes --named --seconds "$seconds" --rounds "$rounds" --pids "$pid" \
+# `bench shake` calls the edge, so it gets a copy of the file in which a1's edge is the port for phones.
+edge=$(sed -n 's/^ *"edge": *"\(.*\)",*$/\1/p' "$work/up.json" | sed -n 1p)
+mkdir "$work/phones"
+ln -s "$work"/secured/* "$work/phones"
+rm "$work/phones/cluster.toml"
+sed -e '/^\[site\]/,$d' -e "s/\"$edge\"/\"$site\"/" "$work/secured/cluster.toml" >"$work/phones/cluster.toml"
+$client "$program" bench shake --dir "$work/phones" --use-up shakes --named --seconds "$seconds" --rounds "$rounds" --pids "$pid" \
   --against "127.0.0.1:$tls_port" --against-pids "$peer" -o json >"$work/apps.json"
 token=$("$program" token issue "${at[@]}" --user obrowser)
-edge=$(sed -n 's/^ *"edge": *"\(.*\)",*$/\1/p' "$work/up.json" | sed -n 1p)
 echo '{}' >"$work/shake.json"
-# Prints the processor time in microseconds that process $1, at address $2, takes for a browser's request.
+# Prints the processor time in microseconds that process $1, at address $2, takes for a browser's request. It gets
+# $3 requests over $4 connections.
 browse() {
-  local requests=$((seconds * 40000)) before
+  local requests=$3 before
   before=$(ticks "$1")
-  $client h2load --npn-list h2,http/1.1 --requests $requests --clients 200 --data "$work/shake.json" \
+  $client h2load --npn-list h2,http/1.1 --requests "$requests" --clients "$4" --data "$work/shake.json" \
     --header "authorization: Bearer $token" --header "content-type: application/json" "https://$2/v1/shake" >"$work/h2load"
   grep -q "status codes: $requests 2xx" "$work/h2load" || { cat "$work/h2load" >&2; return 1; }
-  us_each "$1" "$before" $requests
+  us_each "$1" "$before" "$requests"
 }
-for _ in $(seq "$rounds"); do
-  ours=$(browse "$pid" "$edge")
-  theirs=$(browse "$peer" "127.0.0.1:$tls_port")
-  echo "$ours $theirs" >>"$work/browsers"
-done
+# Compares the node with nginx's port $1, by $2 requests over $3 connections. Prints both times and their ratio.
+compare() {
+  local ours theirs
+  for _ in $(seq "$rounds"); do
+    ours=$(browse "$pid" "$site" "$2" "$3")
+    theirs=$(browse "$peer" "127.0.0.1:$1" "$2" "$3")
+    echo "$ours $theirs"
+  done >"$work/rounds"
+  echo "$(median '$1' "$work/rounds") $(median '$2' "$work/rounds") $(median '$2 / $1' "$work/rounds")"
+}
+read -ra browsers < <(compare $tls_port $((seconds * 40000)) 200)
+read -ra ecdsa < <(compare $tls_port 1000 1000)
+show_certificate "$work/secured" "$work/rsa"
+# The node rereads its certificates once a second.
+sleep 2
+read -ra rsa < <(compare $rsa_port 1000 1000)
 "$program" dev down "${at[@]}" >&2
-browsers=("$(median '$1' "$work/browsers")" "$(median '$2' "$work/browsers")" "$(median '$2 / $1' "$work/browsers")")
 say "| over TLS | processor time a request, us: ours | nginx | nginx's to ours |"
 say "|---|---|---|---|"
 say "$({ values server_us_per_op "$work/apps.json"; values server_time_ratio "$work/apps.json"; } | paste -sd ' ' |
   awk '{ printf "| apps | %.1f | %.1f | %.2f |", $1, $2, 1 / $3 }')"
 say "$(printf '| browsers | %.1f | %.1f | %.2f |' "${browsers[@]}")"
+say "$(printf '| a new connection, ECDSA | %.0f | %.0f | %.2f |' "${ecdsa[@]}")"
+say "$(printf '| a new connection, RSA | %.0f | %.0f | %.2f |' "${rsa[@]}")"
 printf '{"peer": "nginx", "cores": %s, "tls": {"apps": %s, ' "$(nproc)" "$(cat "$work/apps.json")"
+printf '"new_ecdsa": {"ours_us": %s, "nginx_us": %s, "ratio": %s}, ' "${ecdsa[@]}"
+printf '"new_rsa": {"ours_us": %s, "nginx_us": %s, "ratio": %s}, ' "${rsa[@]}"
 printf '"browsers": {"ours_us": %s, "nginx_us": %s, "ratio": %s}}, "runs": [' "${browsers[@]}"
 
 raise plain --insecure
