@@ -35,6 +35,13 @@ fn leaders(dir: &str, node: &str) -> Option<Vec<String>> {
     report["groups"].as_array()?.iter().map(|group| Some(group["leader"].as_str()?.to_owned())).collect()
 }
 
+fn await_b_leads(dir: &str) {
+    eventually("b leads a group", || {
+        operate(dir, "zone undrain b");
+        leaders(dir, "a1").filter(|all| all.contains(&"b1".to_owned()))
+    });
+}
+
 fn await_b_leads_nothing(dir: &str) {
     eventually("a and c lead all groups", || {
         leaders(dir, "a1").filter(|all| !all.contains(&"b1".to_owned()))
@@ -117,6 +124,22 @@ fn a_failover_reaches_a_node_that_cannot_hear_the_quorum() {
 }
 
 #[test]
+fn a_node_that_no_other_zone_can_call_gives_its_groups_away_and_stays_open() {
+    if !zones::inside("a_node_that_no_other_zone_can_call_gives_its_groups_away_and_stays_open") {
+        return;
+    }
+    let mut zones = Zones::up(None);
+    eventually("both other zones have called b", || {
+        let links = report(zones.dir(), "b1")["activity"]["links"].clone();
+        ["a", "c"].iter().all(|zone| links[zone]["calling_ms"].as_u64() > Some(0)).then_some(())
+    });
+    await_b_leads(zones.dir());
+    zones.refuse_calls(1);
+    await_b_leads_nothing(zones.dir());
+    TcpStream::connect(&zones.addresses[1].edge).expect("b1 reaches the others");
+}
+
+#[test]
 fn a_record_that_the_quorum_never_stored_closes_no_node_that_hears_it() {
     let cluster = DevCluster::up();
     let forged = json!({ "format": 1, "state": "failed", "epoch": 99, "reason": "", "at_ms": 0 }).to_string();
@@ -133,10 +156,7 @@ fn a_failed_over_zone_serves_and_leads_nothing_unless_another_is_lost() {
     cluster.begin(&cluster.build("gala", &[]), 600);
     let edge = cluster.field("b1", "edge");
     cluster.win_and_open("b1", "b1", &cluster.user(1));
-    eventually("b leads a group", || {
-        cluster.run("zone undrain b");
-        leaders(cluster.dir(), "a1").filter(|all| all.contains(&"b1".to_owned()))
-    });
+    await_b_leads(cluster.dir());
 
     cluster.run("zone failover b --force --yes").says(0, &["serves no user and leads no group"]);
     await_closed(&edge);

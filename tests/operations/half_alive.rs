@@ -51,12 +51,9 @@ fn a_zone_that_calls_the_others_and_cannot_be_called_is_offered_for_failover() {
     if !zones::inside("a_zone_that_calls_the_others_and_cannot_be_called_is_offered_for_failover") {
         return;
     }
-    let zones = Zones::up(None);
+    let mut zones = Zones::up(None);
     eventually("all zones serve", || (operate(zones.dir(), "status").code == 0).then_some(()));
-    // Answers to b's own connections go to higher ports, and pass.
-    for node in ["a1", "c1"] {
-        zones::ip(&format!("-n {node} rule add to {} ipproto tcp dport 1-32767 blackhole", zones::host(1)));
-    }
+    zones.refuse_calls(1);
     for screen in ["status", "zone list"] {
         let shown = eventually(screen, || {
             Some(operate(zones.dir(), screen).out).filter(|out| out.contains(FAILOVER))

@@ -138,6 +138,11 @@ fn start_zone_watch(
     if node.plays(NodeRole::Control) {
         tasks.run(Arc::downgrade(context), reserve::keep_reserve);
     }
+    if context.cluster.is_voter(node.id) {
+        // Its heartbeats would keep it the leader of groups that no other zone can write to.
+        let arguments = (Arc::clone(&context.host), context.links.is_unreachable.subscribe());
+        tasks.run(arguments, |(host, is_unreachable)| members::keep_following(host, is_unreachable));
+    }
     let (rest, rests) = watch::channel(false);
     tasks.run((drained.subscribe(), own_zone.is_out(), rest), members::note_rest);
     rests

@@ -14,11 +14,13 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use http::Method;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use world::event_time::{AGREE_WITHIN, EventClock};
 use world::net::Net;
 use world::subject::Subject;
 use world::{Clock, NodeId, UnixMs, ZoneId};
 
+const OTHER_ZONES: usize = 2;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Time for an answer. The clock ignores one that takes longer than [`AGREE_WITHIN`], but it shows a slow link.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
@@ -26,18 +28,29 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(crate) struct Links(Mutex<BTreeMap<ZoneId, LinkLog>>);
+pub(crate) struct Links {
+    logs: Mutex<BTreeMap<ZoneId, LinkLog>>,
+    /// True while both other zones answer this node and neither can call it. That holds for at most one zone.
+    pub is_unreachable: watch::Sender<bool>,
+}
 
 impl Links {
     pub fn report(&self, uptime: Duration) -> BTreeMap<ZoneId, LinkReport> {
-        self.0.lock().iter().filter_map(|(zone, log)| Some((*zone, log.report(uptime)?))).collect()
+        self.logs.lock().iter().filter_map(|(zone, log)| Some((*zone, log.report(uptime)?))).collect()
     }
 
     /// Notes who has asked for the time. A zone that asks and cannot be asked is cut off in one direction.
     pub fn note_call(&self, caller: Option<&Subject>, uptime: Duration) {
         if let Some(Subject::Node { zone, .. }) = caller {
-            self.0.lock().entry(*zone).or_default().note_call(uptime);
+            self.logs.lock().entry(*zone).or_default().note_call(uptime);
+            self.judge();
         }
+    }
+
+    fn judge(&self) {
+        let logs = self.logs.lock();
+        let is_unreachable = logs.values().filter(|log| log.is_outbound_only()).count() == OTHER_ZONES;
+        self.is_unreachable.send_if_modified(|was| std::mem::replace(was, is_unreachable) != is_unreachable);
     }
 }
 
@@ -78,7 +91,7 @@ impl Timekeeper {
             let asked = clock.uptime();
             let answer: Result<BTreeMap<ZoneId, UnixMs>, _> =
                 admin_call(client, Method::GET, "/v1/time", Bytes::new(), within).await;
-            let mut logs = links.0.lock();
+            let mut logs = links.logs.lock();
             let log = logs.entry(*zone).or_default();
             match answer {
                 Ok(readings) => {
@@ -90,6 +103,7 @@ impl Timekeeper {
             }
         });
         join_all(asks).await;
+        links.judge();
         clock.agree();
     }
 

@@ -13,6 +13,8 @@ const BREAKS_KEPT_FOR: Duration = Duration::from_secs(120);
 const ROUND_TRIPS_KEPT: usize = 5;
 /// Pause after which the other zone has stopped calling. One call may take two seconds.
 const CALLS_APART_MAX: Duration = Duration::from_secs(3);
+/// Time without a call after which a zone that still answers cannot get through. It asks once a second.
+const UNCALLED_AFTER: Duration = Duration::from_millis(1_500);
 
 /// All times are uptimes.
 #[derive(Debug, Default)]
@@ -50,6 +52,12 @@ impl LinkLog {
         self.calls = Some((first, now));
     }
 
+    /// Returns true if the other zone still answers this node, but its own calls have stopped arriving.
+    pub fn is_outbound_only(&self) -> bool {
+        let times = self.calls.zip(self.answered_at).filter(|_| !self.is_broken);
+        times.is_some_and(|((_, called_at), answered_at)| called_at + UNCALLED_AFTER < answered_at)
+    }
+
     fn calling_since(&self, now: Duration) -> Option<Duration> {
         self.calls.filter(|(_, last)| now <= *last + CALLS_APART_MAX).map(|(first, _)| first)
     }
@@ -66,5 +74,28 @@ impl LinkLog {
             breaks: self.breaks.iter().filter(|at| now < **at + BREAKS_KEPT_FOR).count(),
             calling_ms: self.calling_since(now).map_or(0, |first| in_ms(now.saturating_sub(first))),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_is_outbound_only_while_answers_come_and_calls_do_not() {
+        let second = Duration::from_secs;
+        let mut log = LinkLog::default();
+        log.note_answer(second(9), second(9));
+        assert!(!log.is_outbound_only(), "without certificates no call is ever noted");
+        log.note_call(second(10));
+        log.note_answer(second(11), second(11));
+        assert!(!log.is_outbound_only());
+        log.note_answer(second(12), second(12));
+        assert!(log.is_outbound_only());
+        log.note_silence(second(13));
+        assert!(!log.is_outbound_only(), "it is cut both ways");
+        log.note_answer(second(14), second(14));
+        log.note_call(second(14));
+        assert!(!log.is_outbound_only());
     }
 }
