@@ -16,6 +16,6 @@ fn the_help_names_every_exit_code() {
     let text = String::from_utf8(help.stdout).expect("text");
     let (_, codes) = text.split_once("Exit codes:").expect("the help lists them after the commands");
     let numbers = codes.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
-    assert_eq!(numbers.collect::<Vec<u8>>(), [0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12]);
+    assert_eq!(numbers.collect::<Vec<u8>>(), [0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13]);
     assert_eq!(hongbao("no-such-command").status.code(), Some(2));
 }

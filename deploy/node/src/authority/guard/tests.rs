@@ -278,6 +278,7 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
             || call.contains("shares")
             || call.contains("pins")
             || call.ends_with("amounts")
+            || call.ends_with("z/record")
         {
             assert_eq!(scene.send("certified viewer", &call, Value::Null).await.0, 403, "{call}");
         } else if call != "GET /v1/people" && !is_for_every_role {
