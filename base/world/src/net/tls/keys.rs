@@ -199,7 +199,7 @@ fn first_expiry(
     Ok(ends.into_iter().min_by_key(|(expires, _)| *expires).expect("there is a certificate"))
 }
 
-pub(in crate::net) fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     // P-384 is left out. A server of rustls 0.23.49 would prefer it to the X25519 share that the client has
     // already sent, which costs another round trip and 3 ms of processor time.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
