@@ -29,7 +29,7 @@ use crate::schedule::Order;
 pub enum Subject {
     Event,
     Fault,
-    /// What the cluster does by itself, and what `hongbao status` says.
+    /// The cluster's own reactions, and the words of `hongbao status`.
     Cluster,
     Operator,
     Violation,

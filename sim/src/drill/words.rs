@@ -5,7 +5,7 @@ use world::text::Language;
 
 use crate::oracle::Verdict;
 
-/// What each oracle of a drill checks, in Chinese. An oracle states its own property in English.
+/// The property of each oracle of a drill, in Chinese. An oracle states its own property in English.
 const PROPERTIES_ZH: [(&str, &str); 28] = [
     ("hosts", "没有进程异常退出"),
     ("I1", "生成的红包个数和金额与预算一致"),

@@ -40,7 +40,7 @@ pub struct Look {
     pub well: BTreeSet<ZoneId>,
 }
 
-/// What `hongbao status` would have shown at one moment.
+/// The view of `hongbao status` at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub at_ms: u64,

@@ -28,7 +28,7 @@ pub struct AccessRecorder {
     pub(super) unsent: Mutex<BTreeMap<usize, Unsent>>,
 }
 
-/// What tells a request from those of other calls.
+/// The mark that tells a request from those of other calls.
 pub(super) struct Unsent {
     path: String,
     token: String,

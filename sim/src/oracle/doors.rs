@@ -95,7 +95,7 @@ impl Since {
     }
 }
 
-/// What a node must do at one look.
+/// A node's duty at one look.
 enum Duty {
     Door(Door, &'static str),
     LeadNothing,
@@ -109,7 +109,8 @@ pub fn check(doors: &Doors, conditions: &Conditions) -> Verdict {
     for look in &doors.looks {
         since.advance(look.at_ms);
         for own in &look.nodes {
-            let (node, at_ms) = (own.node, look.at_ms);
+            let node = own.node;
+            let at_ms = look.at_ms;
             let zone = node.zone();
             let of_zone = parts.entry(zone).or_insert_with(|| Parts::of(zone, conditions, doors));
             for duty in duties(look, own, of_zone.at(at_ms), &mut since) {

@@ -49,7 +49,7 @@ struct Waits {
 struct Scene {
     operator: Operator,
     services: Services,
-    /// What each phone was told of each packet, in fen.
+    /// The user and the amount in fen that phones were told, by packet.
     told: BTreeMap<String, (String, u64)>,
     _machines: Machines,
 }

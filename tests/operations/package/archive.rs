@@ -9,7 +9,7 @@ use tests::{Ran, here, run};
 
 use super::{OLD_ENOUGH, TOO_NEW, program_calling, read};
 
-/// What users need, at the paths that the manual shows.
+/// The files that users need, at the paths that the manual shows.
 const NEEDED: [&str; 16] = [
     "access/client/proto/link.proto",
     "access/js/hongbao.js",

@@ -75,7 +75,7 @@ enum Step {
     Abandoned(usize),
 }
 
-/// What a call has learnt so far.
+/// The findings of a call so far.
 struct Progress {
     /// Uptime at which its patience ends.
     until: Duration,
