@@ -60,6 +60,8 @@ pub(crate) fn schedule(mutant: Mutant) -> Option<Schedule> {
         Mutant::UnknownIsSuccess => include_str!("../tests/faults/deposed-leaders.json"),
         // A settler's batches must fail together, and its acks reach the queue before their leases end.
         Mutant::OtherBatchAcked => include_str!("../tests/faults/settler-cut-off.json"),
+        // Two zones must be sound and have called the third, which must lead a group.
+        Mutant::FirewalledKeepsLeading => include_str!("../tests/faults/firewall.json"),
         _ => return None,
     };
     Some(serde_json::from_str(written).expect("a test plays this schedule"))
@@ -170,6 +172,11 @@ fn preset_of_operations(mutant: Mutant) -> Preset {
         M::ZoneNeedsEveryNode => {
             Preset::new(EVENT, &[(Class::NodesDown, 1)], |knobs| knobs.topology = Topology::uniform(2))
         }
+        M::IslandStaysOpen => Preset::new(EVENT, &[(Class::Partition, 6)], as_drawn),
+        M::FailoverKeepsLeaders | M::NobodyStepsIn => {
+            Preset::new(EVENT, &[(Class::ForgottenFailover, 1)], as_drawn)
+        }
+        M::FirewalledKeepsLeading => Preset::new(EVENT, &[], as_drawn),
         M::AllowanceIgnored | M::AllowanceNotCountersigned => Preset::new(EVENT, &[], give_allowances),
         M::RangeAckedPastFailure => Preset::new(QUEUE, &[], as_drawn),
         M::EnqueueBeforeSync => Preset::new(QUEUE, &[(Class::Amnesia, 6)], as_drawn),

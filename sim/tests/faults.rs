@@ -97,6 +97,8 @@ const FAULTS: &[(&str, Effects)] = &[
     ("run --scenario queue --schedule clocks-ahead.json", &[("delayed-with-clock-ahead", 1)]),
     // No message is lost while each zone in turn hears the others, but is not heard.
     ("run --scenario queue --schedule deposed-leaders.json", &[("one-way", 3)]),
+    // A leader that nobody can call gives its groups away.
+    ("run --scenario event --schedule firewall.json", &[("firewall", 1)]),
     // No open is lost when a settler is cut off while it works off a backlog.
     ("run --scenario event --schedule settler-cut-off.json", &[("backlog-most", 20)]),
     // Packets keep flowing when a zone is far from the leader.

@@ -224,6 +224,14 @@ mutants! {
     GroupsShareCursor = "groups-share-cursor",
     /// A deletion clears only the first partition of the queue.
     OnePartitionErased = "one-partition-erased",
+    /// A node that reaches no other zone keeps its users.
+    IslandStaysOpen = "island-stays-open",
+    /// A failed-over zone keeps the groups that it leads.
+    FailoverKeepsLeaders = "failover-keeps-leaders",
+    /// A failed-over zone stays out although another zone is lost.
+    NobodyStepsIn = "nobody-steps-in",
+    /// A voter that no other zone can call keeps the groups that it leads.
+    FirewalledKeepsLeading = "firewalled-keeps-leading",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

@@ -135,8 +135,8 @@ fn is_half_alive(drill: &Drill, zone: ZoneId, at_ms: u64) -> bool {
     };
     let own: Vec<&Fault> = current.filter(is_own).collect();
     let ails = |fault: &&Fault| {
-        use Kind::{Flap, Latency, LoseMessages, OneWay, SlowDisk, StalledStore};
-        matches!(fault.kind, SlowDisk | StalledStore | Latency | Flap | LoseMessages | OneWay)
+        use Kind::{Firewall, Flap, Latency, LoseMessages, OneWay, SlowDisk, StalledStore};
+        matches!(fault.kind, SlowDisk | StalledStore | Latency | Flap | LoseMessages | OneWay | Firewall)
     };
     let is_gone =
         |fault: &&Fault| fault.silences() || (fault.kind == Kind::Partition && fault.and.is_empty());

@@ -12,19 +12,21 @@ use std::collections::BTreeSet;
 use std::future::ready;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::time::{sleep, timeout};
 use turmoil::net::{TcpListener, TcpStream};
 use world::NodeId;
 use world::net::{CONNECT_TIMEOUT, Connection, Incoming, Net, PeerIdentity};
 use world::subject::{NodeRole, PersonRole, Subject};
 
-use super::wires::{self, Listening, Way};
+use super::wires::{self, Listening, Route, Way};
 
 /// Host of the recording clients and of the hostile one.
 pub(crate) const APPS: &str = "apps";
@@ -89,7 +91,44 @@ impl Net for SimNet {
         let name = self.certificate.clone().unwrap_or_else(|| holder(own)).uri(CLUSTER);
         let length = u8::try_from(name.len()).expect("hosts have short names");
         stream.write_all(&[&[length][..], name.as_bytes()].concat()).await?;
-        Ok(Connection::new(stream, peer))
+        Ok(Connection::new(Dialled { stream, route: wires::route_to(host) }, peer))
+    }
+}
+
+/// The caller's end of a connection. It writes nothing while a firewall blocks its route.
+struct Dialled {
+    stream: TcpStream,
+    route: Option<Route>,
+}
+
+impl AsyncRead for Dialled {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Dialled {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if let Some(route) = &self.route {
+            std::task::ready!(wires::poll_passable(route, context));
+        }
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 

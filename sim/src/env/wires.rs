@@ -1,4 +1,4 @@
-//! The state of the simulated network that decides a dial: impaired links, and the ports at which hosts listen.
+//! The state of the simulated network that decides a dial: impaired links, firewalls, and the ports that listen.
 //!
 //! turmoil 0.7 never frees the port of a dial that fails or is dropped. It also refuses a dial over a cut link at once,
 //! where a real one meets silence, so callers would dial again and again. A dial therefore asks here first.
@@ -9,6 +9,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::task::{Context, Poll, Waker};
 
 use tokio::runtime::{Handle, Id};
 
@@ -24,12 +25,17 @@ pub enum Way {
     Held,
 }
 
+/// A caller, and the host that it calls.
+pub type Route = (String, String);
+
 #[derive(Default)]
 struct Wires {
     /// The runtime of each host. turmoil does not tell a task on which host it runs.
     runtimes: BTreeMap<String, Id>,
     /// Links that do not work, from either end.
     impaired: BTreeMap<(String, String), Way>,
+    /// Routes that a firewall blocks, each with the writers that wait for it.
+    firewalls: BTreeMap<Route, Vec<Waker>>,
     listeners: BTreeSet<(String, u16)>,
 }
 
@@ -60,10 +66,40 @@ pub fn set(one: &str, other: &str, way: Way) {
     }
 }
 
+/// Blocks exactly these routes; returns true if that is a change.
+pub fn set_firewalls(routes: &BTreeSet<Route>) -> bool {
+    WIRES.with_borrow_mut(|Wires { firewalls, .. }| {
+        let is_change = !firewalls.keys().eq(routes);
+        let opened = firewalls.extract_if(.., |route, _| !routes.contains(route));
+        opened.flat_map(|(_, writers)| writers).for_each(Waker::wake);
+        for route in routes {
+            firewalls.entry(route.clone()).or_default();
+        }
+        is_change
+    })
+}
+
+/// Returns the route from the current host, unless that has no name.
+pub fn route_to(host: &str) -> Option<Route> {
+    this_host().map(|caller| (caller, host.to_owned()))
+}
+
+/// Is ready while no firewall blocks the route.
+pub fn poll_passable(route: &Route, context: &Context<'_>) -> Poll<()> {
+    WIRES.with_borrow_mut(|wires| {
+        let Some(writers) = wires.firewalls.get_mut(route) else { return Poll::Ready(()) };
+        writers.push(context.waker().clone());
+        Poll::Pending
+    })
+}
+
 /// Returns what a dial from the current host meets now.
 pub fn way_to(host: &str, port: u16) -> Way {
-    let Some(caller) = this_host() else { return Way::Open };
-    let impaired = WIRES.with_borrow(|wires| wires.impaired.get(&(caller, host.to_owned())).copied());
+    let Some(route) = route_to(host) else { return Way::Open };
+    let impaired = WIRES.with_borrow(|wires| {
+        let blocked = wires.firewalls.contains_key(&route).then_some(Way::Cut);
+        blocked.or(wires.impaired.get(&route).copied())
+    });
     impaired.unwrap_or(if listens(host, port) { Way::Open } else { Way::Refused })
 }
 

@@ -27,8 +27,10 @@ pub struct NodeLook {
     pub leads: bool,
     /// Other zones with whose running voter it has a sound link.
     pub reaches: BTreeSet<ZoneId>,
-    /// Other zones with which it cannot exchange any message.
+    /// Other zones in which it can call no node.
     pub misses: BTreeSet<ZoneId>,
+    /// True if it can call every node of the other zones, and none of them can call it.
+    pub is_firewalled: bool,
 }
 
 /// The cluster at one moment.

@@ -1,4 +1,4 @@
-//! Faults of the links between hosts: cuts in one or both directions, latency, and held or lost messages.
+//! Faults of the links between hosts: cuts in one or both directions, firewalls, latency, and held or lost messages.
 //!
 //! Invariant: a link works only when no fault affects it, so ending one of two overlapping faults does not
 //! repair it.
@@ -33,6 +33,8 @@ pub enum Impairment {
     Cut,
     /// Messages are held back, and arrive when the link is repaired.
     Held,
+    /// Calls in this direction are dropped. Answers to calls in the other direction pass.
+    Firewalled,
 }
 
 /// One direction of a link: from, to.
@@ -61,10 +63,17 @@ impl Links {
         self.against.values().any(|links| links.contains(&link))
     }
 
+    /// Returns true if a call from one host reaches the other, and is answered at once.
+    pub fn lets_call(&self, from: &str, to: &str) -> bool {
+        let impaired = |way| self.is(way, from, to) || self.is(way, to, from);
+        !impaired(Impairment::Held)
+            && !impaired(Impairment::Cut)
+            && !self.is(Impairment::Firewalled, from, to)
+    }
+
     /// Returns true if messages pass between the two, both ways and at once.
     pub fn works(&self, one: &str, other: &str) -> bool {
-        let impaired = |way| self.is(way, one, other) || self.is(way, other, one);
-        !impaired(Impairment::Held) && !impaired(Impairment::Cut)
+        self.lets_call(one, other) && self.lets_call(other, one)
     }
 
     pub(crate) fn impair(&mut self, reason: Reason, way: Impairment, pairs: impl IntoIterator<Item = Pair>) {
@@ -94,7 +103,8 @@ impl Links {
         let impaired = self.against.values().flatten().map(|(_, (from, to))| (from.min(to), from.max(to)));
         let links = impaired.map(|(one, other)| (one.clone(), other.clone()));
         let links: BTreeSet<Pair> = links.chain(self.told.keys().cloned()).collect();
-        let mut changed = false;
+        let firewalled = self.against.values().flatten().filter(|(way, _)| *way == Impairment::Firewalled);
+        let mut changed = wires::set_firewalls(&firewalled.map(|(_, route)| route.clone()).collect());
         for (one, other) in &links {
             let one = one.as_str();
             let other = other.as_str();
@@ -140,6 +150,7 @@ impl Nemesis {
                 return !aimed.is_empty();
             }
             Kind::OneWay => (Impairment::Cut, aimed),
+            Kind::Firewall => (Impairment::Firewalled, aimed),
             Kind::Hold => (Impairment::Held, aimed),
             // turmoil ticks every running host in each step and has no public way to skip one. So the host's
             // links are held instead, and its timers keep running.

@@ -33,8 +33,12 @@ impl Nemesis {
         let node = site.id;
         let abroad = || stage.voters.iter().filter(|voter| voter.id.zone() != node.zone());
         let reached = abroad().filter(|voter| self.runs(voter) && self.is_sound(node, voter.id));
-        let is_silent =
-            |other: &Site| self.down.contains(&other.id) || !self.links.works(&site.name(), &other.name());
+        let is_silent = |other: &Site| {
+            self.down.contains(&other.id) || !self.links.lets_call(&site.name(), &other.name())
+        };
+        let only_calls = |other: &Site| {
+            self.can_call(node, other.id) && !self.links.lets_call(&other.name(), &site.name())
+        };
         let is_missed =
             |zone: &ZoneId| stage.sites.iter().all(|other| other.id.zone() != *zone || is_silent(other));
         NodeLook {
@@ -44,6 +48,10 @@ impl Nemesis {
             leads: site.groups().is_some_and(|host| host.status().iter().any(|group| group.is_leader)),
             reaches: reached.map(|voter| voter.id.zone()).collect(),
             misses: abroad().map(|voter| voter.id.zone()).filter(is_missed).collect(),
+            is_firewalled: stage
+                .sites
+                .iter()
+                .all(|other| other.id.zone() == node.zone() || only_calls(other)),
         }
     }
 
@@ -58,6 +66,11 @@ impl Nemesis {
 
     /// Returns true if messages between two nodes pass both ways, promptly and without loss.
     fn is_sound(&self, one: NodeId, other: NodeId) -> bool {
+        self.can_call(one, other) && self.can_call(other, one)
+    }
+
+    /// Returns true if calls from one node to the other are answered, promptly and without loss.
+    fn can_call(&self, one: NodeId, other: NodeId) -> bool {
         let spoils = |fault: &Fault| {
             let is_unsteady = match fault.kind {
                 Kind::Flap | Kind::LoseMessages => true,
@@ -68,7 +81,7 @@ impl Nemesis {
                 || (fault.hits(one) && fault.faces(other)) || (fault.hits(other) && fault.faces(one));
             is_unsteady && (fault.from_ms..fault.to_ms).contains(&self.now_ms) && lies_between()
         };
-        let works = self.links.all_work() || self.links.works(&one.to_string(), &other.to_string());
+        let works = self.links.all_work() || self.links.lets_call(&one.to_string(), &other.to_string());
         works && !self.schedule.faults.iter().any(spoils)
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! | a node's situation | since | it must |
 //! |---|---|---|
-//! | it can exchange no message with another zone | 2.5 s | be closed |
+//! | it can call no node of another zone | 2.5 s | be closed |
 //! | it has a sound link to another zone, and its zone is active | 4 s | be open |
 //! | its zone is failed over, and the other two are well | 2 s | be closed, and lead no group |
 //! | its zone is failed over, another is lost, and the third is well | 8 s | be open |
 //! | its zone has stepped in, and the other two are well | 14 s | have been taken out again |
+//! | it is a voter, and a firewall has begun to drop all calls to it from two sound zones | 4 s | lead no group |
 //!
 //! Invariant: in doubt about a link, or about the time of a failover, nothing is required.
 //!
@@ -27,6 +28,7 @@ const CLOSED_WITHIN_MS: u64 = 2_500;
 /// A node must first notice that its old connections are dead.
 const OPEN_WITHIN_MS: u64 = 4_000;
 const OUT_WITHIN_MS: u64 = 2_000;
+const HANDS_OVER_WITHIN_MS: u64 = 4_000;
 const STEPS_OUT_WITHIN_MS: u64 = 14_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +44,9 @@ enum Situation {
     Needed,
     /// Its zone has stepped in, and it is spared.
     Superfluous,
+    /// The others, which are well, have called it and can no longer.
+    Firewalled,
+    LeadsWhileFirewalled,
 }
 
 /// The parts of a zone, each with the time in which it certainly had it.
@@ -84,6 +89,11 @@ impl Since {
         self.now_ms = now_ms;
     }
 
+    /// Returns true if the node had been in the situation for `length_ms` at the previous look.
+    fn lasted(&self, node: NodeId, situation: Situation, length_ms: u64) -> bool {
+        self.before.get(&(node, situation)).is_some_and(|since_ms| since_ms + length_ms <= self.now_ms)
+    }
+
     /// Notes whether the node is in the situation; returns true if it has been for `length_ms`.
     fn lasts(&mut self, node: NodeId, situation: Situation, applies: bool, length_ms: u64) -> bool {
         if !applies {
@@ -98,7 +108,7 @@ impl Since {
 /// A node's duty at one look.
 enum Duty {
     Door(Door, &'static str),
-    LeadNothing,
+    LeadNothing(&'static str),
 }
 
 pub fn check(doors: &Doors, conditions: &Conditions) -> Verdict {
@@ -123,10 +133,10 @@ pub fn check(doors: &Doors, conditions: &Conditions) -> Verdict {
                         });
                     }
                     (Duty::Door(..), None) => {}
-                    (Duty::LeadNothing, _) => findings.violation(
-                        at(at_ms),
-                        format!("{node} led a group at {at_ms} ms, though its zone was failed over"),
-                    ),
+                    (Duty::LeadNothing(why), _) => {
+                        findings
+                            .violation(at(at_ms), format!("{node} led a group at {at_ms} ms, though {why}"));
+                    }
                 }
             }
         }
@@ -162,7 +172,7 @@ fn duties(look: &Look, own: &NodeLook, part: Option<Part>, since: &mut Since) ->
         duties.push(Duty::Door(Door::Closed, "its zone was failed over, and the other two were well"));
     }
     if since.lasts(node, Situation::LeadsWhileOut, is_failed_over && is_spared && own.leads, OUT_WITHIN_MS) {
-        duties.push(Duty::LeadNothing);
+        duties.push(Duty::LeadNothing("its zone was failed over"));
     }
     let is_superfluous = part == Some(Part::SteppedIn) && is_spared;
     if since.lasts(node, Situation::Superfluous, is_superfluous, STEPS_OUT_WITHIN_MS) {
@@ -173,7 +183,24 @@ fn duties(look: &Look, own: &NodeLook, part: Option<Part>, since: &mut Since) ->
     if since.lasts(node, Situation::Needed, is_needed, STEPS_IN_WITHIN_MS) {
         duties.push(Duty::Door(Door::Open, "another zone was lost, so that its failed-over zone was needed"));
     }
+    if must_hand_over(look, own, since) {
+        duties.push(Duty::LeadNothing("no other zone could call it"));
+    }
     duties
+}
+
+fn must_hand_over(look: &Look, own: &NodeLook, since: &mut Since) -> bool {
+    let node = own.node;
+    let is_sound = |other: &&NodeLook| {
+        other.is_voter && look.well.contains(&other.node.zone()) && !other.reaches.is_empty()
+    };
+    // A node notices only calls that have stopped.
+    let was_called =
+        since.lasted(node, Situation::Spared, OUT_WITHIN_MS) || since.lasted(node, Situation::Firewalled, 0);
+    let applies =
+        own.is_voter && own.is_firewalled && was_called && look.nodes.iter().filter(is_sound).count() == 2;
+    since.lasts(node, Situation::Firewalled, applies, 0);
+    since.lasts(node, Situation::LeadsWhileFirewalled, applies && own.leads, HANDS_OVER_WITHIN_MS)
 }
 
 #[cfg(test)]
@@ -199,7 +226,15 @@ mod tests {
             let others = zones("abc").into_iter().filter(|zone| *zone != node.zone());
             let (misses, reaches) = others.partition(|zone| is_lost || zones(lost).contains(zone));
             let door = (name == "b1").then_some(b_door);
-            NodeLook { node, door, is_voter: true, leads: name == "b1" && b_leads, reaches, misses }
+            NodeLook {
+                node,
+                door,
+                is_voter: true,
+                leads: name == "b1" && b_leads,
+                reaches,
+                misses,
+                is_firewalled: false,
+            }
         };
         Look { at_ms, nodes: ["a1", "b1", "c1"].map(voter).into(), well: zones("abc") }
     }
@@ -257,6 +292,22 @@ mod tests {
         let said = "b1 took users at 7000 ms, though its zone was failed over, and the other two were well";
         expect(&out(7_100, 7_000), Some(said));
         expect(&out(7_000, 7_100), Some("b1 led a group at 7000 ms, though its zone was failed over"));
+    }
+
+    #[test]
+    fn a_voter_that_nobody_can_call_hands_its_groups_over() {
+        let firewalled = |leads_until_ms: u64| {
+            judged(Part::Active, |at_ms| {
+                let is_struck = 5_000 <= at_ms;
+                let mut look =
+                    look(at_ms, if is_struck { "b" } else { "" }, Door::Open, at_ms < leads_until_ms);
+                look.nodes[1].misses.clear();
+                look.nodes[1].is_firewalled = is_struck;
+                look
+            })
+        };
+        expect(&firewalled(9_000), None);
+        expect(&firewalled(9_100), Some("b1 led a group at 9000 ms, though no other zone could call it"));
     }
 
     #[test]

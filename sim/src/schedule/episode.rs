@@ -427,7 +427,7 @@ fn kind(class: Class, chance: &mut Stream) -> (Kind, i64) {
         C::LostDisk => (Kind::LoseDisk, 0),
         C::SwappedDisks => (Kind::SwapDisks, 0),
         C::Partition => (Kind::Partition, 0),
-        C::OneWay => (Kind::OneWay, 0),
+        C::OneWay => (pick(&[Kind::OneWay, Kind::Firewall], chance), 0),
         C::Flap => (Kind::Flap, chance.random_range(40..=900)),
         C::Hold => (Kind::Hold, 0),
         C::Latency => (Kind::Latency, chance.random_range(2..=160)),

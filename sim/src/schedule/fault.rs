@@ -119,6 +119,8 @@ kinds! {
         "{where} 与 {and} 之间的网络中断";
     OneWay = "one-way", OneWay, Links, Spell, 0..=0, "one-way partition: messages from {where} to {and} are dropped",
         "单向断网：从 {where} 发往 {and} 的消息全部丢失";
+    Firewall = "firewall", OneWay, Links, Spell, 0..=0, "a firewall drops the calls from {where} to {and}, but not those the other way",
+        "防火墙丢弃从 {where} 发往 {and} 的调用，反方向的调用不受影响";
     Flap = "flap", Flap, Links, Spell, 1..=60_000, "links between {where} and {and} go down and up, each time for up to {amount} ms",
         "{where} 与 {and} 之间的线路时通时断，每次最长 {amount} 毫秒";
     Hold = "hold", Hold, Links, Spell, 0..=0, "messages between {where} and {and} are held back and arrive in a burst",
@@ -212,16 +214,6 @@ impl Fault {
     /// Returns true if its nodes are dead or hang, and their disks are unharmed.
     pub(crate) fn silences(&self) -> bool {
         matches!(self.kind, Kind::Crash | Kind::PowerCut | Kind::Pause)
-    }
-
-    /// Returns true if nothing passes from one node to the other until the fault ends.
-    pub fn cuts(&self, from: NodeId, to: NodeId) -> bool {
-        let forth = self.hits(from) && self.faces(to);
-        match self.kind {
-            Kind::Partition => forth || (self.hits(to) && self.faces(from)),
-            Kind::OneWay => forth,
-            _ => false,
-        }
     }
 
     /// Describes the fault for a report.

@@ -24,6 +24,7 @@ use replica::members::{MemberError, Step};
 use replica::status::GroupStatus;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use world::mutant::{Mutant, armed};
 use world::{GroupId, NodeId};
 
 const DRAINED_WITHIN: Duration = Duration::from_secs(10);
@@ -154,7 +155,8 @@ pub(crate) async fn note_rest(
     (mut is_drained, mut is_out, rests): (watch::Receiver<bool>, watch::Receiver<bool>, watch::Sender<bool>),
 ) {
     loop {
-        rests.send_replace(*is_drained.borrow_and_update() | *is_out.borrow_and_update());
+        let is_out_now = *is_out.borrow_and_update() && !armed(Mutant::FailoverKeepsLeaders);
+        rests.send_replace(*is_drained.borrow_and_update() || is_out_now);
         tokio::select! {
             biased;
             Ok(()) = is_drained.changed() => {}

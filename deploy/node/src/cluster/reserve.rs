@@ -14,6 +14,7 @@ use admin::config::SYSTEM_GROUP;
 use admin::error::Result;
 use ticket::control::{ZONE_PREFIX, ZoneRecord};
 use world::Clock;
+use world::mutant::{Mutant, armed};
 
 use super::zones::{commit, read_zones};
 use crate::context::AdminContext;
@@ -27,7 +28,7 @@ pub(crate) async fn keep_reserve(admin: Weak<AdminContext>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let Some(admin) = admin.upgrade() else { return };
-        if !has_failover(&admin) {
+        if !has_failover(&admin) || armed(Mutant::NobodyStepsIn) {
             reserve = Reserve::default();
         } else if let Err(error) = look(&admin, &mut reserve).await {
             tracing::debug!(%error, "cannot decide whether a failed-over zone is needed");

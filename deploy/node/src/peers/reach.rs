@@ -15,6 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use world::NodeId;
+use world::mutant::{Mutant, armed};
 use world::net::Net;
 
 use super::node_list::NodeList;
@@ -51,7 +52,7 @@ impl Search {
     }
 
     fn is_isolated(&self) -> bool {
-        self.silent_rounds >= SILENT_ROUNDS_MAX
+        self.silent_rounds >= SILENT_ROUNDS_MAX && !armed(Mutant::IslandStaysOpen)
     }
 }
 

@@ -16,6 +16,7 @@ use http::Method;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use world::event_time::{AGREE_WITHIN, EventClock};
+use world::mutant::{Mutant, armed};
 use world::net::Net;
 use world::subject::Subject;
 use world::{Clock, NodeId, UnixMs, ZoneId};
@@ -49,7 +50,8 @@ impl Links {
 
     fn judge(&self) {
         let logs = self.logs.lock();
-        let is_unreachable = logs.values().filter(|log| log.is_outbound_only()).count() == OTHER_ZONES;
+        let uncalled = logs.values().filter(|log| log.is_outbound_only()).count();
+        let is_unreachable = uncalled == OTHER_ZONES && !armed(Mutant::FirewalledKeepsLeading);
         self.is_unreachable.send_if_modified(|was| std::mem::replace(was, is_unreachable) != is_unreachable);
     }
 }
