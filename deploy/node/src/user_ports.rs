@@ -31,7 +31,7 @@ pub(crate) struct PortState {
     is_isolated: watch::Receiver<bool>,
     is_out: watch::Receiver<bool>,
     /// The error of each address at which the node cannot listen.
-    blocked: Arc<Mutex<BTreeMap<String, String>>>,
+    blocked: Arc<Mutex<BTreeMap<String, io::Error>>>,
 }
 
 impl PortState {
@@ -44,8 +44,11 @@ impl PortState {
     }
 
     pub fn report(&self) -> UserPorts {
-        let blocked = self.blocked.lock().clone().pop_first();
-        let blocked = blocked.map(|(address, error)| UserPorts::Blocked { address, error });
+        let blocked = self.blocked.lock().first_key_value().map(|(address, error)| UserPorts::Blocked {
+            address: address.clone(),
+            error: error.to_string(),
+            is_taken: error.kind() == io::ErrorKind::AddrInUse,
+        });
         self.closure().or(blocked).unwrap_or(UserPorts::Open)
     }
 
@@ -124,9 +127,10 @@ impl Socket {
                     }
                     Err(error) => error,
                 };
-                if blocked.lock().insert(address.clone(), error.to_string()).is_none() {
+                if !blocked.lock().contains_key(&address) {
                     tracing::error!(address, %error, "cannot listen for users; retrying");
                 }
+                blocked.lock().insert(address.clone(), error);
                 tokio::time::sleep(LISTEN_AGAIN_AFTER).await;
             }
         };

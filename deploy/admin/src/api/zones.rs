@@ -63,6 +63,8 @@ pub enum UserPorts {
     Blocked {
         address: String,
         error: String,
+        /// True if another program holds the port.
+        is_taken: bool,
     },
 }
 

@@ -116,10 +116,15 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_found_by_its_own_address_or_as_a_balancer() {
-        let mut cluster = with_site("nodes.a1 = 'a.test'");
-        cluster.install = Some(toml::from_str("balancers = ['b1']").expect("a table"));
+    fn a_node_is_found_by_its_own_address_or_as_a_balancer_while_the_file_has_no_address() {
+        let install = Some(toml::from_str("balancers = ['a1', 'b1']").expect("a table"));
+        let cluster = Cluster { install, ..with_site("") };
         check(&cluster, Vec::new(), &[("c1", Why::NoAddress)]);
+        let cluster =
+            Cluster { install: cluster.install, ..with_site("nodes = { a1 = 'a.test', b1 = 'b.test' }") };
+        check(&cluster, Vec::new(), &[("c1", Why::NoAddress)]);
+        let outdated = Cluster { install: cluster.install.clone(), ..with_site("nodes.c1 = 'c.test'") };
+        check(&outdated, Vec::new(), &[("a1", Why::NoAddress), ("b1", Why::NoAddress)]);
         let nameless = call(Route::Own, Some("a1"), Outcome::Failed(ProbeError::Lookup));
         let unknown = Why::UnknownName(nameless.address.clone());
         check(&cluster, vec![nameless], &[("c1", Why::NoAddress), ("a1", unknown)]);

@@ -56,7 +56,7 @@ impl Finding {
 
     /// Describes a node that cannot listen for users; `None` if it can.
     pub fn blocked(report: &NodeReport) -> Option<Finding> {
-        let Some(UserPorts::Blocked { address, error }) = &report.user_ports else { return None };
+        let Some(UserPorts::Blocked { address, error, .. }) = &report.user_ports else { return None };
         let node = report.node;
         let address = printable_line(address);
         let error = printable_line(error);

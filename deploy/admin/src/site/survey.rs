@@ -174,7 +174,9 @@ impl Survey {
         let mut seen = self.answered_later.clone();
         seen.extend(shared.flat_map(|call| [call.node, call.outcome.node()]).flatten());
         seen.extend(cluster.site.iter().flat_map(|site| site.nodes.keys()));
-        seen.extend(cluster.balancers().map(|node| node.id));
+        if declared(cluster).is_empty() {
+            seen.extend(cluster.balancers().map(|node| node.id));
+        }
         let serving = cluster.nodes.iter().filter(|node| cluster.site_port(node).is_some());
         serving.map(|node| node.id).filter(|node| !seen.contains(node)).collect()
     }

@@ -60,7 +60,8 @@ impl Apply<'_> {
     /// Describes a port for phones that a node cannot take, unless a balancer serves them there.
     fn blocked_port(&self, report: &NodeReport) -> Option<String> {
         match &report.user_ports {
-            Some(UserPorts::Blocked { address, error }) if !self.balancers.contains(&report.node) => {
+            Some(UserPorts::Blocked { is_taken: true, .. }) if self.balancers.contains(&report.node) => None,
+            Some(UserPorts::Blocked { address, error, .. }) => {
                 Some(format!("it cannot serve phones at {address}: {error}"))
             }
             _ => None,

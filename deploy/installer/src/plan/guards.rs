@@ -3,10 +3,11 @@
 //! Invariant: each refusal names its fix.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use admin::api::UserPorts;
 use admin::api::program::Program;
-use admin::config::Node;
+use admin::config::{HTTPS_PORT, Node};
 use admin::error::{ErrorKind, OpError, Result, WaitReason};
 use world::{NodeId, ZoneId};
 
@@ -23,28 +24,49 @@ pub(super) fn check(situation: &Situation) -> Result<()> {
     check_disks(situation)?;
     check_fixed_settings(situation)?;
     check_ways_for_phones(situation)?;
+    check_move_from_balancers(situation)?;
     check_versions(situation)
 }
 
-/// Refuses to remove the balancers of version 0.4.0 while phones would miss a node without them.
+/// Refuses settings that would take from phones the way that they have now.
 fn check_ways_for_phones(situation: &Situation) -> Result<()> {
     let cluster = &situation.cluster;
-    if situation.balancers.is_empty() {
+    let has_phones =
+        !situation.balancers.is_empty() || situation.installed.values().any(|part| part.site.is_some());
+    let listeners = &cluster.listeners;
+    let has_own_proxy =
+        cluster.site.is_some() || !listeners.proxies.is_empty() || !listeners.tcp_proxies.is_empty();
+    if has_phones && !cluster.serves_site() && !has_own_proxy {
+        return refuse(
+            "phones call these machines, and cluster.toml names no way for phones any more: list their addresses \
+             under [site], or write proxied = true there if you run a proxy of your own"
+                .to_owned(),
+        );
+    }
+    let listed = cluster.site.iter().try_for_each(|site| check_listed(site, &cluster.nodes));
+    listed.or_else(|unlisted| refuse(unlisted.message))
+}
+
+/// Refuses to remove the balancers of version 0.4.0 while phones would miss a node without them.
+fn check_move_from_balancers(situation: &Situation) -> Result<()> {
+    let cluster = &situation.cluster;
+    if situation.balancers.is_empty() || !cluster.serves_site() || cluster.kubernetes().is_some() {
         return Ok(());
     }
     let moving =
         format!("the nodes are to take the place of the balancers beside {}", listed(&situation.balancers));
-    let listeners = &cluster.listeners;
-    let has_own_proxy =
-        cluster.site.is_some() || !listeners.proxies.is_empty() || !listeners.tcp_proxies.is_empty();
-    if !cluster.serves_site() && !has_own_proxy {
+    let takes_port = |node: &Node| {
+        let place = cluster.site_listens_at(node).and_then(|place| place.parse::<SocketAddr>().ok());
+        place.is_some_and(|place| place.ip().is_unspecified() && place.port() == HTTPS_PORT)
+    };
+    if let Some(Node { id, .. }) =
+        cluster.balancers().find(|node| situation.balancers.contains(&node.id) && !takes_port(node))
+    {
         return refuse(format!(
-            "{moving}, and cluster.toml names no way for phones: list their addresses under [site], or write \
-             proxied = true there if you run a proxy of your own"
+            "{moving}, but {id} would not serve phones at port {HTTPS_PORT} on every address of its machine: check \
+             its roles, its `listen` and its port under [site]. If phones need no such port there, take {id} out of \
+             install.balancers"
         ));
-    }
-    if let Some(Err(unlisted)) = cluster.site.as_ref().map(|site| check_listed(site, &cluster.nodes)) {
-        return refuse(format!("{moving}, but {unlisted}"));
     }
     // A node whose port is open has passed this guard in an earlier run.
     let has_moved = |node: &NodeId| {

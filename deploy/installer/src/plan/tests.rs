@@ -9,7 +9,7 @@ use shell::cluster_dir::{self, ports::Ports};
 use ticket::digest::Digest;
 
 use super::*;
-use crate::part::{Digests, Installed};
+use crate::part::{Digests, Installed, SiteCertificate};
 use crate::record::{Record, Stage};
 
 const CLUSTER: &str = "gala-1";
@@ -387,4 +387,27 @@ fn balancers_stay_while_nothing_would_take_their_place() {
     situation.assert_refused("phones would call only a1");
     situation.cluster.site = Some(toml::from_str("proxied = true").expect("a table"));
     assert!(plan(&situation).is_ok());
+}
+
+#[test]
+fn a_balancer_stays_while_its_node_would_listen_elsewhere() {
+    let mut situation = with_balancers(&VOTERS);
+    situation.cluster.nodes[1].listen = "10.0.0.2".parse().ok();
+    situation.assert_refused("b1 would not serve phones at port 443");
+    situation.cluster.nodes[1].listen = "0.0.0.0".parse().ok();
+    situation.cluster.site =
+        Some(toml::from_str("shared = ['x.org']\nnodes.c1 = 'c.org:8441'").expect("a table"));
+    situation.assert_refused("c1 would not serve phones at port 443");
+    situation.cluster.install = Some(toml::from_str("balancers = ['a1', 'b1']").expect("a table"));
+    assert!(plan(&situation).is_ok());
+}
+
+#[test]
+fn a_later_edit_takes_no_way_from_phones() {
+    let mut situation = running(&VOTERS);
+    let certificate = SiteCertificate { names: BTreeSet::new(), expires_ms: world::UnixMs(0), chain: OTHER };
+    situation.installed_mut("a1").site = Some(certificate);
+    situation.assert_refused("names no way for phones");
+    situation.cluster.site = Some(toml::from_str("nodes.a1 = 'a.org'").expect("a table"));
+    situation.assert_refused("phones would call only a1");
 }

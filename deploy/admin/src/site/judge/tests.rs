@@ -75,7 +75,11 @@ fn a_port_that_is_closed_for_a_known_reason_is_no_second_fault() {
 #[test]
 fn a_blocked_port_is_one_fault_whoever_answers_there() {
     for outcome in [ANSWERED, Outcome::Foreign { status: 404 }] {
-        let blocked = UserPorts::Blocked { address: "0.0.0.0:443".to_owned(), error: "in use".to_owned() };
+        let blocked = UserPorts::Blocked {
+            address: "0.0.0.0:443".to_owned(),
+            error: "in use".to_owned(),
+            is_taken: true,
+        };
         let summary = judged(own([ANSWERED, outcome, ANSWERED]), Some(blocked));
         assert_eq!(kinds(&summary), ["site_blocked"]);
         assert!(summary.has_fault());
