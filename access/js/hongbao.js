@@ -465,7 +465,8 @@ export class Client {
   async shakeUntilAnswered(onRetry) {
     const restMs = this.restMs();
     if (restMs > 0) await this.clock.sleep(restMs);
-    for (let edgesLeft = this.edges.round().length - 1; ; ) {
+    // Behind a single name, a new connection may reach another node.
+    for (let edgesLeft = Math.max(1, this.edges.round().length - 1); ; ) {
       const { users } = this;
       const body = { history: this.state.history, resources: this.resources };
       const { json } = served(await this.retry({ path: SHAKE, body }, onRetry));
@@ -481,7 +482,9 @@ export class Client {
       const cannotIssue = json.outcome === 'closed' && !json.reason;
       if (!cannotIssue || edgesLeft === 0) return json;
       edgesLeft -= 1;
-      this.edges.avoid(this.edges.edgeAt(this.state.edge || ''));
+      const edge = this.edges.edgeAt(this.state.edge || '');
+      this.edges.avoid(edge);
+      edge.connection += 1;
     }
   }
 

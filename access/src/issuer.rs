@@ -90,6 +90,8 @@ struct Call<'a> {
 pub struct Issuer {
     snapshot: ArcSwapOption<IssuerSnapshot>,
     idle: AtomicBool,
+    /// True until the files of the running or the next slot have arrived.
+    pub(crate) lacks_files: AtomicBool,
     quota_level_ns: AtomicU64,
     /// Uptime from which no record is taken.
     pub(crate) permitted_until_ms: AtomicU64,
@@ -107,6 +109,7 @@ impl Issuer {
         Issuer {
             snapshot: ArcSwapOption::empty(),
             idle: AtomicBool::new(false),
+            lacks_files: AtomicBool::new(false),
             quota_level_ns: AtomicU64::new(0),
             permitted_until_ms: AtomicU64::new(u64::MAX),
             salt,
@@ -290,7 +293,11 @@ impl Issuer {
                 return self.seal(call, range, index, state).into();
             }
             self.counters.missed();
-            if self.demand.miss(now) {
+            let is_claiming = self.demand.miss(now);
+            if self.lacks_files.load(Ordering::Relaxed) {
+                return Shaken::Closed { reason: None, next_slot_at: None }.into();
+            }
+            if is_claiming {
                 state.last_shake_ms = last_shake_ms;
                 return Shaken::Throttled { retry_after_ms: CLAIMING_RETRY_MS }.into();
             }

@@ -33,7 +33,7 @@ use self::call::Call;
 use crate::decide::{CallError, RETRY_AFTER, header, host_and_port, read, served};
 use crate::kept::KeptTickets;
 use crate::priority::Class;
-use crate::route::Nodes;
+use crate::route::{ADDRESSES_PER_ROUND, Nodes};
 use crate::transport::{Connections, Transport};
 use crate::wire::{
     BEGIN, INTERVAL, ListedPacket, OpenRequest, OpenedPacket, PacketList, Payout, PublicAddress, PublicEvent,
@@ -251,9 +251,7 @@ impl<T: Transport> Client<T> {
         if !retry_after.is_zero() {
             return Err(CallError::Busy { retry_after });
         }
-        let body = json(&ShakeRequest { history: session.history.clone(), resources: session.resources });
-        let call = Call { class: Class::Shake, body, ..Call::to("/v1/shake") };
-        let answer = self.call(session, call, read::<ShakeAnswer>).await;
+        let answer = self.shake_at_issuing_node(session).await;
         if let Ok(answer) = &answer {
             session.limit = answer.limit;
         }
@@ -273,6 +271,29 @@ impl<T: Transport> Client<T> {
         }
         session.rests_until = self.clock.uptime() + rest;
         shaken
+    }
+
+    /// Shakes, and leaves each node that says that it cannot issue.
+    async fn shake_at_issuing_node(&mut self, session: &mut Session) -> Result<ShakeAnswer, CallError> {
+        let body = json(&ShakeRequest { history: session.history.clone(), resources: session.resources });
+        // Behind a single name, a new connection may reach another node.
+        let mut moves_left = self.nodes.count().clamp(2, ADDRESSES_PER_ROUND) - 1;
+        loop {
+            let call = Call { class: Class::Shake, body: body.clone(), ..Call::to("/v1/shake") };
+            let answer = self.call(session, call, read::<ShakeAnswer>).await?;
+            let cannot_issue = matches!(answer.shaken, Shaken::Closed { reason: None, .. });
+            let Some(node) = session.stay(self.lists).filter(|_| cannot_issue && moves_left > 0) else {
+                return Ok(answer);
+            };
+            moves_left -= 1;
+            session.unanswered = None;
+            self.nodes.avoid(node, self.clock.uptime());
+            if self.nodes.count() == 1
+                && let Some(spare) = self.transport.spare()
+            {
+                self.transport.adopt(spare, node);
+            }
+        }
     }
 
     /// Opens a packet, and retries for up to `patience` until a node confirms or refuses it. After

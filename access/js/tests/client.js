@@ -80,6 +80,15 @@ for (const [behaviour, answers, edges] of [
   });
 }
 
+test('behind one name, a shake leaves a node that cannot issue over a new connection', async () => {
+  const connections = [];
+  const answers = [ok({ outcome: 'closed' }), WON];
+  const request = async ({ connection }) => answers[connections.push(connection) - 1];
+  const { client } = scripted([], {}, { edges: ['a'], request });
+  assert.equal((await client.shake()).outcome, 'packet');
+  assert.deepEqual(connections, [0, 1]);
+});
+
 test('shakes rest for as long as nodes ask', async () => {
   const crowded = ok({ outcome: 'nothing' }, { 'Hongbao-Interval-Ms': '3000' });
   const { client, sent } = scripted([crowded, ok({ outcome: 'throttled', retry_after_ms: 70 }), NOTHING, NOTHING]);

@@ -1,7 +1,9 @@
 //! The part of the driver that notices whether the node's ticket files have arrived. Until then the node's
-//! probe fails, because its users would win nothing.
+//! probe fails and it sends clients to another node, because its users would win nothing.
 //!
 //! Not here: damaged files, which are found when they are read (`supply.rs`).
+
+use std::sync::atomic::Ordering;
 
 use ticket::control::EventState;
 use ticket::id::SlotNo;
@@ -19,6 +21,7 @@ impl Driver {
             self.faults.clear();
         }
         self.state.lacks_files = lacks_files;
+        self.issuer.lacks_files.store(lacks_files, Ordering::Relaxed);
     }
 
     fn upcoming_slot(&self) -> Option<SlotNo> {

@@ -36,6 +36,7 @@ impl Transport for Scripted {
             "busy" => (503, r#"{"error":{"code":"overloaded","message":"","retryable":true}}"#),
             "full" => (503, r#"{"error":{"code":"","message":"","retryable":true,"retry_after_ms":7000}}"#),
             "throttled" => (200, r#"{"outcome":"throttled","retry_after_ms":0}"#),
+            "no journal" => (200, r#"{"outcome":"closed"}"#),
             "never" => (410, r#"{"error":{"code":"expired","message":"","retryable":false}}"#),
             _ if request.path == "/v1/shake" => (200, r#"{"outcome":"nothing"}"#),
             _ => (200, r#"{"status":"opened","packet_id":"0a1b2c3d-12-00000000002a","amount_fen":123}"#),
@@ -87,6 +88,12 @@ async fn a_download_keeps_its_prefix_across_nodes_and_attempts_unless_it_is_dama
         assert_eq!(client.transport.asked, asked, "{answers:?}");
         assert!(expected.is_err() || std::mem::take(&mut content) == video, "{answers:?}");
     }
+}
+
+#[tokio::test]
+async fn a_shake_leaves_the_nodes_that_cannot_issue_and_asks_each_once() {
+    assert_eq!(call(["no journal", "no journal", "well"], None).await, ("nothing".to_owned(), vec![0, 1, 2]));
+    assert_eq!(call(["no journal"; 3], None).await, ("closed".to_owned(), vec![0, 1, 2]));
 }
 
 #[tokio::test]

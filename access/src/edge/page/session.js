@@ -34,7 +34,8 @@ export const known = {};
 export const session = { wasAccepted: false, isRefused: false, isLeaving: false };
 
 export const client = new Client({
-  edges: ['.'],
+  // Written in full, so that the client recognises it among the event's addresses.
+  edges: [new URL('.', location.href).href],
   request: fetchRequest,
   saved: kept,
   save: keep,

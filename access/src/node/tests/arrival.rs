@@ -16,6 +16,11 @@ async fn an_added_node_lacks_files_until_all_have_arrived_and_then_issues_other_
     let [holder, added] = ["b1", "a2"].map(|name| scene.start(name));
     eventually("it has loaded the build", || added.status().boot_epoch.is_some()).await;
     assert!(added.status().lacks_files);
+    eventually("it can issue", || added.issuer.snapshot().is_some()).await;
+    let strangers = AtomicU64::new(u64::MAX);
+    let shake = || added.shake(UserId(strangers.fetch_sub(1, Ordering::Relaxed)), None);
+    let elsewhere = Shaken::Closed { reason: None, next_slot_at: None };
+    eventually("it sends a user to another node", || shake() == elsewhere).await;
     std::fs::rename(&on_its_way, &second).expect("renamed");
     eventually("it has its files", || !added.status().lacks_files).await;
 
