@@ -91,6 +91,23 @@ fn a_node_is_ready_only_while_it_votes_and_never_with_an_empty_disk() {
 }
 
 #[test]
+fn a_node_stays_ready_for_users_beside_stalled_nodes_until_its_ports_close() {
+    let containers = Containers::describe("--treasurers 1");
+    let _a1 = containers.start("a1");
+    containers.await_probe(0, "/readyz/users", 503);
+    let others = ["b1", "c1"].map(|node| containers.start(node));
+    containers.await_probe(0, "/readyz/users", 200);
+
+    for other in &others {
+        containers.operator.types(&format!("kill -STOP {}", other.0.id())).expect(0);
+    }
+    containers.await_probe(0, "/readyz", 503);
+    containers.await_probe(0, "/readyz/users", 200);
+    drop(others);
+    containers.await_probe(0, "/readyz/users", 503);
+}
+
+#[test]
 fn a_new_bundle_is_taken_up_without_a_restart_and_a_broken_one_changes_nothing() {
     let containers = Containers::describe("--treasurers 1");
     let operator = &containers.operator;

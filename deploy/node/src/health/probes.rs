@@ -5,6 +5,7 @@
 //!
 //! Not here: what makes a node ready (`admin::cluster::readiness`).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ const CONNECTIONS_MAX: usize = 32;
 pub(crate) struct Probes {
     node: OnceLock<Weak<AdminContext>>,
     last: Mutex<Option<Readiness>>,
+    /// True once the node has been ready.
+    has_caught_up: AtomicBool,
 }
 
 struct Readiness {
@@ -66,17 +69,20 @@ impl Probes {
         self.node.get_or_init(|| Arc::downgrade(node));
     }
 
-    /// Also fails while the users' ports are not open, so that a service sends no phones here.
+    /// Fails until the node has been ready, and while its users' ports are not open, so that a service sends no phones
+    /// here. Later trouble with a group or a leader does not count, because it would empty the service.
     async fn answer_for_users(&self) -> (StatusCode, String) {
-        let node = self.node.get().and_then(Weak::upgrade);
-        let ports = node.and_then(|node| Some(node.user_ports.as_ref()?.report()));
-        if ports.is_some_and(|ports| ports != UserPorts::Open) {
-            return (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "not ready: its ports for users are closed\n".to_owned(),
-            );
+        let node = self.node.get().and_then(Weak::upgrade).filter(|node| !node.access.status().stopping);
+        let ports = node.as_ref().and_then(|node| Some(node.user_ports.as_ref()?.report()));
+        match ports {
+            Some(UserPorts::Open) if self.has_caught_up.load(Ordering::Relaxed) => {
+                (StatusCode::OK, "ok\n".to_owned())
+            }
+            Some(UserPorts::Open) | None => self.answer().await,
+            Some(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "not ready: its ports for users are closed\n".to_owned())
+            }
         }
-        self.answer().await
     }
 
     async fn answer(&self) -> (StatusCode, String) {
@@ -86,6 +92,7 @@ impl Probes {
                 Some(node) => obstacle(&node).await,
                 None => Some("it is starting or stopping".to_owned()),
             };
+            self.has_caught_up.fetch_or(obstacle.is_none(), Ordering::Relaxed);
             *last = Some(Readiness { judged_at: Instant::now(), obstacle });
         }
         match last.as_ref().and_then(|last| last.obstacle.as_ref()) {
