@@ -150,11 +150,15 @@ impl View {
     }
 }
 
-/// Returns the voter that should lead next: one that answers and lags least. The lowest id breaks ties.
+/// Returns the voter that should lead next: one that answers and lags least.
+///
+/// Ties go to the next id after the leader's, so two voters that both give groups away do not pass them back and forth.
 pub(crate) fn best_successor(view: &View, leader: MemberId) -> Option<MemberId> {
     let candidates =
         view.voters.iter().filter(|voter| **voter != leader && view.check_caught_up(**voter).is_ok());
-    candidates.max_by_key(|voter| (view.alive.get(*voter).copied(), std::cmp::Reverse(**voter))).copied()
+    let rank =
+        |voter: &&MemberId| (view.alive.get(*voter).copied(), leader < **voter, std::cmp::Reverse(**voter));
+    candidates.max_by_key(rank).copied()
 }
 
 #[cfg(test)]

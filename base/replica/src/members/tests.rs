@@ -44,6 +44,13 @@ fn the_successor_answers_and_lacks_the_least() {
 }
 
 #[test]
+fn a_group_that_each_leader_gives_away_reaches_every_voter() {
+    let view = view("a1 b1 c1", "", "a1 b1 c1");
+    let successors = ["a1", "b1", "c1"].map(|leader| best_successor(&view, member(leader)));
+    assert_eq!(successors, ["b1", "c1", "a1"].map(|node| Some(member(node))));
+}
+
+#[test]
 fn a_lost_disk_is_replaced_step_by_step_from_wherever_the_group_stands() {
     for (voters, learners, alive, expected) in [
         ("a1 b1 c1", "", "a1 b1", Step::AddLearner),
