@@ -2,12 +2,11 @@
 
 use std::io::{ErrorKind, Read};
 use std::net::TcpStream;
-use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::zones::{self, Zones};
-use tests::{DevCluster, Endpoint, NODES, PATIENCE, eventually, operate};
+use tests::zones::{self, Zones, leaders, report};
+use tests::{DevCluster, NODES, PATIENCE, eventually, operate};
 
 /// Longer than a node takes to find that it is isolated.
 const LONG_SILENCE: Duration = Duration::from_secs(4);
@@ -20,19 +19,6 @@ fn await_closed(address: &str) {
 
 fn await_open(address: &str) {
     eventually(&format!("{address} accepts connections"), || TcpStream::connect(address).ok());
-}
-
-fn report(dir: &str, node: &str) -> Value {
-    let file = Path::new(dir).join("cluster.toml");
-    let cluster = admin::config::Cluster::load(&file).expect("readable");
-    let address = cluster.node(node.parse().expect("a node")).expect("listed").admin.clone();
-    Endpoint { address, tls: cluster.tls_dir }.ask("GET /v1/status", &[], "").json().1
-}
-
-/// Returns the leader of each group, as a node knows them; `None` while one has none.
-fn leaders(dir: &str, node: &str) -> Option<Vec<String>> {
-    let report = report(dir, node);
-    report["groups"].as_array()?.iter().map(|group| Some(group["leader"].as_str()?.to_owned())).collect()
 }
 
 fn await_b_leads(dir: &str) {
@@ -143,11 +129,14 @@ fn a_node_that_no_other_zone_can_call_gives_its_groups_away_and_stays_open() {
 fn a_record_that_the_quorum_never_stored_closes_no_node_that_hears_it() {
     let cluster = DevCluster::up();
     let forged = json!({ "format": 1, "state": "failed", "epoch": 99, "reason": "", "at_ms": 0 }).to_string();
-    assert_eq!(cluster.ask(("b1", "admin"), "POST /v1/zones/b/record", &[], &forged).status, 200);
     assert_eq!(cluster.ask(("b1", "admin"), "POST /v1/zones/a/record", &[], &forged).status, 400);
-    // On a busy machine the store may have been late, and then has the last word a moment later.
-    eventually("b1 is open", || (report(cluster.dir(), "b1")["failed_over"] == false).then_some(()));
-    await_open(&cluster.field("b1", "edge"));
+    // On a busy machine the store may be late, and then has the last word a moment later.
+    eventually("a user's connection outlasts the record", || {
+        let mut user = TcpStream::connect(cluster.field("b1", "edge")).ok()?;
+        assert_eq!(cluster.ask(("b1", "admin"), "POST /v1/zones/b/record", &[], &forged).status, 200);
+        user.set_read_timeout(Some(Duration::from_secs(1))).expect("set");
+        user.read(&mut [0]).err().filter(|error| error.kind() == ErrorKind::WouldBlock)
+    });
 }
 
 #[test]

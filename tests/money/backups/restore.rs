@@ -64,6 +64,24 @@ fn a_revocation_outlasts_a_second_restore_from_a_snapshot_of_the_first_cluster()
 
 #[test]
 #[ignore = "long: two clusters in turn"]
+fn a_snapshot_with_a_failed_over_zone_restores_and_the_zone_returns_by_its_command() {
+    let mut company = Company::with_store(BackEnd::OutsideWallet);
+    company.launch_and_close_terminal("--follow");
+    company.win("mei");
+    company.await_payouts("released_fen", company.told_fen());
+    company.insists("zone failover c --force --yes").expect(0);
+    let snapshot = company.save_snapshot();
+
+    company.lose_everything();
+    company.restore(&snapshot);
+    assert_eq!(company.json("zone list")["zones"][2]["state"], "failed");
+    eventually("c is restored", || (company.types("zone restore c --yes").code == 0).then_some(()));
+    company.insists(RESUME_PAYOUTS).expect(0);
+    company.check_paid_except(&[]);
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
 fn a_restore_books_the_opens_that_waited_for_their_delay() {
     const WINNERS: [&str; 2] = ["winner-mei", "winner-lan"];
     let mut company = Company::with_store(BackEnd::OutsideWallet);

@@ -44,6 +44,8 @@ struct Waits {
     fault: Fault,
     open_ms: u64,
     shake_ms: u64,
+    /// Time from typing the failover until the zone was out.
+    failover: Option<Duration>,
 }
 
 struct Scene {
@@ -102,7 +104,7 @@ impl Scene {
         fault.prepare(operator);
         let struck = fault.strike();
         phones.await_opens(OPENS_EACH, &format!("during {fault:?}"));
-        fault.react(operator);
+        let failover = fault.react(operator);
         phones.await_opens(OPENS_EACH, &format!("late in {fault:?}"));
         let (began_ms, ended_ms) = struck.mend(operator);
         phones.await_opens(OPENS_EACH, &format!("after {fault:?}"));
@@ -114,7 +116,7 @@ impl Scene {
             let waits = calls.iter().filter(|call| call.call == kind).filter(overlaps);
             waits.map(|call| call.wait_ms).max().expect("phones have called")
         };
-        let waits = Waits { names, fault, open_ms: longest("open"), shake_ms: longest("shake") };
+        let waits = Waits { names, fault, open_ms: longest("open"), shake_ms: longest("shake"), failover };
         println!(
             "{names:?}, {fault:?}: opens waited {} ms at most, shakes {}",
             waits.open_ms, waits.shake_ms
@@ -174,11 +176,11 @@ fn bench_the_longest_waits_on_machines_beside_the_drills() {
     let Some((scene, waits)) = play_all("bench_the_longest_waits_on_machines_beside_the_drills") else {
         return;
     };
-    println!(
-        "| addresses | fault | longest open, ms | in the drill | longest shake, ms |\n|---|---|---|---|---|"
-    );
-    for Waits { names, fault, open_ms, shake_ms } in waits {
+    println!("| addresses | fault | longest open, ms | in the drill | longest shake, ms | failover, ms |");
+    println!("|---|---|---|---|---|---|");
+    for Waits { names, fault, open_ms, shake_ms, failover } in waits {
+        let failover_ms = failover.map(|took| took.as_millis().to_string()).unwrap_or_default();
         let predicted_ms = fault.drill(&scene.operator, names == Names::One);
-        println!("| {names:?} | {fault:?} | {open_ms} | {predicted_ms} | {shake_ms} |");
+        println!("| {names:?} | {fault:?} | {open_ms} | {predicted_ms} | {shake_ms} | {failover_ms} |");
     }
 }

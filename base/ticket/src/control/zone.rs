@@ -35,3 +35,21 @@ impl ZoneRecord {
         self.state == ZoneState::Failed || self.steps_in
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::{decode, encode};
+
+    #[test]
+    fn a_record_has_the_mark_only_while_its_zone_steps_in() {
+        let failed = r#"{"format":1,"state":"failed","epoch":2,"reason":"hall 2","at_ms":7}"#;
+        let steps_in =
+            r#"{"format":1,"state":"active","epoch":3,"reason":"hall 2","at_ms":9,"steps_in":true}"#;
+        for sample in [failed, steps_in] {
+            let record: ZoneRecord = decode("a zone's record", sample.as_bytes()).expect("a record");
+            assert!(record.is_failed_over());
+            assert_eq!(encode(&record), sample.as_bytes());
+        }
+    }
+}

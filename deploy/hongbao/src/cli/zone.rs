@@ -90,8 +90,12 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
     let ZoneOutcome { zone, state, epoch, changed, frozen_packets, nodes_down, warnings, not_told, .. } =
         outcome;
     let state = if verb == "failover" { "failed over".to_owned() } else { state.to_string() };
+    let not_told =
+        naming("These nodes did not answer, and learn of it when they reach another zone", not_told);
     if !changed && !dry_run {
-        return format!("zone {zone} was {state} already (epoch {epoch}); nothing changed");
+        let steps_in = outcome.record.as_ref().is_some_and(|record| record.steps_in);
+        let but = if steps_in { ". It serves for now, because another zone cannot" } else { "" };
+        return format!("zone {zone} was {state} already (epoch {epoch}); nothing changed{but}{not_told}");
     }
     let tense = if dry_run { "would be" } else { "is" };
     let text = format!("zone {zone} {tense} {state} (epoch {epoch})");
@@ -107,8 +111,6 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
         Some(count) => format!("\nIts silent nodes hold about {} packets, {REFUNDED}", grouped(*count)),
         None => format!("\nIts silent nodes may hold packets, {REFUNDED}"),
     };
-    let not_told =
-        naming("These nodes did not answer, and learn of it when they reach another zone", not_told);
     format!("{text}. {effect}{not_told}{frozen}{warnings}")
 }
 

@@ -51,8 +51,12 @@ impl OwnZone {
         }
     }
 
-    /// Takes a record that a command has carried here at this uptime.
-    pub fn carried(&self, record: ZoneRecord, now: Duration) {
+    /// Takes a record that a command has carried here at this uptime. A node that cannot hear the quorum does not
+    /// step in, because it would not learn when to stop.
+    pub fn carried(&self, mut record: ZoneRecord, now: Duration) {
+        if std::mem::take(&mut record.steps_in) {
+            record.state = ZoneState::Failed;
+        }
         let known = self.known.lock();
         if known.is_older_than(&record) {
             self.replace(known, Known { record: Some(record), as_of: now });
@@ -106,6 +110,16 @@ mod tests {
         assert!(*zone.is_out().borrow(), "that question is older than the failover");
         zone.stored(record("active", 1), second(6));
         assert!(!*zone.is_out().borrow(), "the store knows no such failover");
+    }
+
+    #[test]
+    fn a_zone_steps_in_only_on_the_word_of_the_store() {
+        let zone = OwnZone::default();
+        let steps_in = ZoneRecord { steps_in: true, ..record("active", 3) };
+        zone.carried(steps_in.clone(), second(5));
+        assert!(*zone.is_out().borrow());
+        zone.stored(steps_in, second(6));
+        assert!(!*zone.is_out().borrow());
     }
 
     #[test]

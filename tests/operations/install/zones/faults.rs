@@ -7,8 +7,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tests::zones::{drop_incoming, drop_nothing};
-use tests::{NODES, eventually, run};
+use tests::zones::{drop_incoming, drop_nothing, leaders};
+use tests::{NODES, eventually, path, run};
 
 use super::phones::now_ms;
 use crate::operations::install::machines::{address_of, cut_off, reconnect};
@@ -85,10 +85,21 @@ fn await_port(node: &str, is_open: bool) {
     eventually(&what, || (TcpStream::connect(&address).is_ok() == is_open).then_some(()));
 }
 
-fn fail_over(operator: &Operator) {
-    let fail_over = || operator.types("hongbao zone failover b --force --yes --reason test").code == 0;
-    eventually("b is failed over", || fail_over().then_some(()));
-    await_port("b1", false);
+/// Returns the time from the start of the command until b's port is closed and it leads no group.
+fn fail_over(operator: &Operator) -> Duration {
+    let cluster = operator.file("gala");
+    let is_out = || {
+        let leads_nothing = leaders(path(&cluster), "a1").is_some_and(|all| !all.contains(&"b1".to_owned()));
+        leads_nothing && TcpStream::connect((address_of("b1").as_str(), 443)).is_err()
+    };
+    std::thread::scope(|scope| {
+        let watch = scope.spawn(|| eventually("b is out", || is_out().then(now_ms)));
+        let typed = eventually("b is failed over", || {
+            let typed = now_ms();
+            (operator.types("hongbao zone failover b --force --yes --reason test").code == 0).then_some(typed)
+        });
+        Duration::from_millis(watch.join().expect("b is out").saturating_sub(typed))
+    })
 }
 
 impl Fault {
@@ -126,17 +137,18 @@ impl Fault {
         Struck { fault: self, began_ms, brake }
     }
 
-    /// Does what the runbook says, and checks which ports are closed then.
-    pub fn react(self, operator: &Operator) {
+    /// Does what the runbook says, and checks which ports are closed then. Returns the time that a failover took.
+    pub fn react(self, operator: &Operator) -> Option<Duration> {
         match self {
             Fault::Cut => await_port("b1", false),
-            Fault::OneWayCut | Fault::Slow => fail_over(operator),
+            Fault::OneWayCut | Fault::Slow => return Some(fail_over(operator)),
             Fault::PowerCut => {}
             Fault::ForgottenFailover => {
                 await_port("a1", false);
                 await_port("b1", true);
             }
         }
+        None
     }
 
     /// Returns the longest wait for an open that a drill of this fault predicts, in milliseconds.
@@ -158,7 +170,7 @@ impl Fault {
         match self {
             Fault::Cut => lasting("kind = 'partition'\nwhere = ['b']"),
             Fault::OneWayCut => {
-                lasting("kind = 'one-way'\nwhere = ['a', 'c']\nand = ['b']") + &failover("11 s")
+                lasting("kind = 'firewall'\nwhere = ['a', 'c']\nand = ['b']") + &failover("11 s")
             }
             Fault::PowerCut => lasting("kind = 'power-cut'\nwhere = ['b']\namount = 100"),
             Fault::Slow => {
