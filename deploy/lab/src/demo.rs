@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   build -> three zones up -> files to all zones -> slots in quick succession, a crowd at the edge
-//!         -> a zone is killed in the middle of a slot, failed over, restarted, restored
+//!         -> a zone is killed in the middle of a slot, and later restarted; no operator acts
 //!         -> meanwhile winners are paid into a wallet that times out and repeats itself
 //!         -> reconcile -> pay the rest -> refund -> report with a verdict on every invariant
 //! ```

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use admin::api::{EventRequest, Step, ZoneOutcome, ZoneRequest, ZonesReport};
+use admin::api::{EventRequest, Step, ZonesReport};
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
@@ -53,7 +53,6 @@ use crate::dev::wallet::DevWallet;
 use crate::dev::{self, party};
 
 const FIRST_SLOT_AFTER: Duration = Duration::from_millis(2_500);
-const OPERATOR_REACTS_AFTER: Duration = Duration::from_millis(1_000);
 const DRAINED_WITHIN: Duration = Duration::from_secs(60);
 const SERVING_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -192,7 +191,7 @@ async fn play_slots(demo: &Demo<'_>, crowd: &Crowd) -> Result<Loss> {
         if at == faulty && demo.args.fault == Fault::ZoneKill {
             let half = slot.end_ms.since(slot.start_ms) / 2;
             wait_until(demo, crowd, slot.start_ms.plus(half)).await;
-            loss = Some(lose_zone(demo).await?);
+            loss = Some(lose_zone(demo)?);
         }
         if at == faulty + 1
             && let Some((zone, _)) = loss
@@ -208,20 +207,13 @@ async fn play_slots(demo: &Demo<'_>, crowd: &Crowd) -> Result<Loss> {
     Ok(loss)
 }
 
-async fn lose_zone(demo: &Demo<'_>) -> Result<(ZoneId, UnixMs)> {
+fn lose_zone(demo: &Demo<'_>) -> Result<(ZoneId, UnixMs)> {
     let victim = &demo.connected.cluster.nodes[demo.connected.cluster.nodes.len() / 2];
     dev::kill_node(&demo.workspace.cluster_dir(), victim.id)?;
     let killed_at = demo.clock.now();
     let zone = victim.id.zone();
-    let how = format!("{} was killed with SIGKILL in the middle of the slot", victim.id);
+    let how = format!("{} was killed with SIGKILL in the middle of the slot, and nobody acts", victim.id);
     demo.timeline.note(format!("zone {zone} is down: {how}"));
-    tokio::time::sleep(OPERATOR_REACTS_AFTER).await;
-    let ZoneOutcome { epoch, frozen_packets, .. } =
-        admin::cluster::zone::request(&demo.connected, zone, "failover", because("the demo killed it"))
-            .await?;
-    let count = frozen_packets.map_or_else(|| "the".to_owned(), |count| format!("up to {}", grouped(count)));
-    let claimed = format!("no other zone will issue {count} packets that it had claimed");
-    demo.timeline.note(format!("zone {zone} is failed over (epoch {epoch}); {claimed}"));
     Ok((zone, killed_at))
 }
 
@@ -242,15 +234,7 @@ async fn bring_back(demo: &Demo<'_>, crowd: &Crowd, zone: ZoneId) -> Result<()> 
         }
     }
     demo.timeline.note(format!("zone {zone} restarted from its disk, caught up, and is serving"));
-    let outcome =
-        admin::cluster::zone::request(&demo.connected, zone, "restore", because("the demo restarted it"))
-            .await?;
-    demo.timeline.note(format!("zone {zone} is restored (epoch {}) and issues packets again", outcome.epoch));
     Ok(())
-}
-
-fn because(reason: &str) -> ZoneRequest {
-    ZoneRequest { reason: reason.to_owned(), dry_run: false, force: false, operation: None }
 }
 
 async fn wait_until(demo: &Demo<'_>, crowd: &Crowd, moment: UnixMs) {
