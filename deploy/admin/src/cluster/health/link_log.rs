@@ -62,14 +62,14 @@ impl LinkLog {
         self.calls.filter(|(_, last)| now <= *last + CALLS_APART_MAX).map(|(first, _)| first)
     }
 
-    /// Returns `None` until the zone has answered once.
+    /// Returns `None` while the zone has never answered and does not call.
     pub fn report(&self, now: Duration) -> Option<LinkReport> {
         let in_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let is_full = self.round_trips.len() == ROUND_TRIPS_KEPT;
         let least = self.round_trips.iter().min().filter(|_| is_full);
         Some(LinkReport {
-            silent_ms: in_ms(now.saturating_sub(self.answered_at?)),
-            round_trip_ms: in_ms(*self.round_trips.back()?),
+            silent_ms: in_ms(now.saturating_sub(self.answered_at.or(self.calling_since(now))?)),
+            round_trip_ms: self.round_trips.back().copied().map_or(0, in_ms),
             least_round_trip_ms: least.copied().map_or(0, in_ms),
             breaks: self.breaks.iter().filter(|at| now < **at + BREAKS_KEPT_FOR).count(),
             calling_ms: self.calling_since(now).map_or(0, |first| in_ms(now.saturating_sub(first))),
@@ -80,6 +80,17 @@ impl LinkLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_zone_that_calls_and_has_never_answered_is_silent_since_its_first_call() {
+        let second = Duration::from_secs;
+        let mut log = LinkLog::default();
+        log.note_silence(second(1));
+        assert!(log.report(second(1)).is_none());
+        (2..=9).for_each(|at| log.note_call(second(at)));
+        let report = log.report(second(9)).expect("it calls");
+        assert_eq!((report.silent_ms, report.calling_ms), (7_000, 7_000));
+    }
 
     #[test]
     fn a_link_is_outbound_only_while_answers_come_and_calls_do_not() {
