@@ -161,6 +161,7 @@ impl Description {
         );
         let own = self.treasury_office_certificate.as_ref().context(ErrorKind::Invalid, missing)?;
         own.check_serves(&host)?;
+        site::check_unexpired(own, SystemClock::new().now())?;
         for of_node in self.site_certificate.iter().chain(&self.office_certificate) {
             own.check_apart_from(of_node, &host)?;
         }

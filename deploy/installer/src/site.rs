@@ -39,6 +39,14 @@ pub(crate) fn check(
     Ok((installed.is_empty() || !installed.iter().all(is_same)).then_some(wanted))
 }
 
+pub(crate) fn check_unexpired(pair: &KeyPair, now: UnixMs) -> Result<()> {
+    let expires = pair.own().expires;
+    if expires < now {
+        return Err(invalid(pair, &format!("it expired at {}: renew it", rfc3339(expires))));
+    }
+    Ok(())
+}
+
 fn check_trust(pair: &KeyPair, authorities: &Authorities, now: UnixMs) -> Result<()> {
     let own = pair.own();
     if own.hosts.is_empty() {
@@ -46,11 +54,11 @@ fn check_trust(pair: &KeyPair, authorities: &Authorities, now: UnixMs) -> Result
             "it has no subject alternative name, and phones read no other: get one for their host name";
         return Err(invalid(pair, problem));
     }
+    check_unexpired(pair, now)?;
     let Err(distrust) = own.check_trust(&pair.certificates[1..], authorities, now) else { return Ok(()) };
     let parties = own.parties();
     let private = "If your phones trust a private CA, name its file in SSL_CERT_FILE";
     let problem = match distrust {
-        Distrust::Expired(at) if at == own.expires => format!("it expired at {}: renew it", rfc3339(at)),
         Distrust::Expired(at) => {
             format!("a CA's certificate in it expired at {}: download your CA's current chain", rfc3339(at))
         }

@@ -122,6 +122,8 @@ fn an_unfit_certificate_for_the_treasurys_office_leaves_no_directory() {
         operator.types(&format!("hongbao cluster init {NODES} {SERVICES} {wrong}")).says(2, &[cause]);
         assert!(!operator.file("gala").exists(), "{wrong}");
     }
+    let later = format!("faketime -f +3650d hongbao cluster init {NODES} {SERVICES} {TREASURY_OFFICE}");
+    operator.types(&later).says(2, &["vault.crt: it expired at"]);
 }
 
 #[test]
