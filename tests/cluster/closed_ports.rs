@@ -150,6 +150,11 @@ fn a_failed_over_zone_serves_and_leads_nothing_unless_another_is_lost() {
     cluster.run("zone failover b --force --yes").says(0, &["serves no user and leads no group"]);
     await_closed(&edge);
     await_b_leads_nothing(cluster.dir());
+    eventually("status does not count b", || {
+        let status = cluster.run("status").out;
+        (status.starts_with("2 of 3 nodes serve.") && status.contains("Zone b is well, but failed over."))
+            .then_some(())
+    });
 
     cluster.kill("a1");
     await_open(&edge);

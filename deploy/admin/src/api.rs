@@ -154,6 +154,11 @@ impl NodeReport {
     pub fn wait_reason(&self) -> Option<WaitReason> {
         self.waiting_reason.or_else(|| self.waiting_for.as_deref().map(older::wait_reason))
     }
+
+    /// Returns true while its zone is failed over, and does not step in.
+    pub fn is_out(&self) -> bool {
+        self.failed_over && !self.steps_in
+    }
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

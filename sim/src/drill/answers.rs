@@ -6,6 +6,7 @@ use ticket::money::{Tally, yuan};
 use world::text::{Language, grouped};
 
 use super::Names;
+use super::lanes::Condition;
 use super::left_behind::{LeftBehind, SlotRest};
 use super::own_event::EventScale;
 use super::story::{Band, Scale, Story, Subject};
@@ -119,7 +120,15 @@ fn scale(scale: &Scale, language: Language) -> Vec<Block> {
 
 fn steps(story: &Story, language: Language) -> Vec<Block> {
     let mut blocks = Vec::new();
-    if story.ok() && story.steps.iter().all(|step| !step.is_change) {
+    let has_acted = story.steps.iter().any(|step| step.is_change);
+    if !has_acted && story.conditions().any(|condition| condition == Condition::HalfAlive) {
+        blocks.push(text(
+            language,
+            "Nobody acted in this drill. While a zone is half alive, `status` offers its failover; the waits above \
+             are those without one.",
+            "本次演练中无人操作。可用区时好时坏期间，`status` 会建议将它切出；上面的等待时间是未切出时的结果。",
+        ));
+    } else if !has_acted && story.ok() {
         blocks.push(text(
             language,
             "Nothing is needed: the cluster gets through this by itself. These commands only show what happens.",

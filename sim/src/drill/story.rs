@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use admin::api::Judgement;
 use serde::{Deserialize, Serialize};
 use world::ZoneId;
 use world::text::Language;
@@ -181,8 +182,8 @@ impl Story {
             let nodes = scene.nodes_of(zone);
             let own = drill.schedule.faults.iter().filter(|fault| nodes.iter().all(|node| fault.hits(*node)));
             let struck_ms: Vec<Range<u64>> = own.map(|fault| fault.from_ms..fault.to_ms).collect();
-            self.add_spells(lanes::spells(zone, &doors.statuses, &struck_ms, self.end_ms));
             self.add_failovers(zone, doors);
+            self.add_spells(lanes::spells(zone, &doors.statuses, &struck_ms, self.end_ms));
             for closed_ms in lanes::closures(zone, &doors.looks, self.end_ms) {
                 self.add_closure(zone, closed_ms);
             }
@@ -191,9 +192,15 @@ impl Story {
 
     pub(super) fn add_spells(&mut self, spells: Vec<Spell>) {
         for spell in spells.iter().skip(1) {
+            let covers =
+                |out: &Shift| out.zone == spell.zone && (out.from_ms..out.to_ms).contains(&spell.from_ms);
+            let is_out = self.failovers.iter().any(covers);
             self.tell(spell.from_ms, Subject::Cluster, |language| {
                 let zone = zone_name(spell.zone, language);
-                let word = spell.condition.word(language);
+                let word = match spell.condition {
+                    Condition::Serving => Judgement { is_out, ..Judgement::default() }.describe(language),
+                    condition => condition.word(language).to_owned(),
+                };
                 language.pick(format!("`status`: {zone} is {word}"), format!("`status`：{zone} {word}"))
             });
         }

@@ -66,7 +66,14 @@ fn times(fault: &Fault, scene: &Scene) -> Found {
             Effect::Spell | Effect::Outage => format!("{name} has no duration: make it end after it begins"),
         });
     }
-    too_late(fault.from_ms, scene).or_else(|| too_late(fault.to_ms.saturating_sub(1), scene))
+    too_late(fault.from_ms, scene).or_else(|| too_long(fault, scene))
+}
+
+fn too_long(fault: &Fault, scene: &Scene) -> Found {
+    let hint = "shorten `for`, or raise `slot`, `slots` or `heal` in [event]";
+    let [ends, must_end] = [fault.to_ms, scene.ends_ms].map(span);
+    let what = format!("the fault lasts until {ends}, and all faults must end by {must_end}: {hint}");
+    (scene.ends_ms < fault.to_ms).then_some(what)
 }
 
 fn victims(fault: &Fault, scene: &Scene) -> Found {

@@ -81,6 +81,9 @@ pub struct Judgement {
     /// True while it serves in spite of a failover. [`ZoneReport`] has the field on the wire.
     #[serde(skip)]
     pub steps_in: bool,
+    /// True while it is failed over and does not step in, so that it serves no user.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_out: bool,
 }
 
 impl Judgement {

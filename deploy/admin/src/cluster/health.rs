@@ -88,7 +88,8 @@ fn judge_zone(layout: &Layout, reports: &[&NodeReport], zone: ZoneId) -> Judgeme
     let others = <[ZoneId; 2]>::try_from(Vec::from_iter(others)).ok();
     let symptom = others.and_then(|others| symptom::find(reports, zone, others));
     let steps_in = reports.iter().any(|report| report.node.zone() == zone && report.steps_in);
-    Judgement { health, cannot, nodes_down, symptom, steps_in }
+    let is_out = reports.iter().any(|report| report.node.zone() == zone && report.is_out());
+    Judgement { health, cannot, nodes_down, symptom, steps_in, is_out }
 }
 
 /// Returns the groups in which the node is in touch with a leader that counts its disk's vote.

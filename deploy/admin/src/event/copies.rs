@@ -75,7 +75,7 @@ pub fn judge(copies: &[NodeCopies], roster: &Roster) -> Result<Vec<String>> {
     let lacking = copies.iter().filter_map(NodeCopies::lack);
     let absent = absent_holders(copies, roster, &zones);
     if short == 0 {
-        let hint = "every file has two verified copies; repeat `hongbao deploy push` when the node is ready";
+        let hint = "every file has two verified copies; repeat `hongbao deploy push` if the node lacks any once it runs";
         return Ok(lacking.map(|lack| format!("{lack}; {hint}")).chain(absent).collect());
     }
     let mut lines = vec![format!(

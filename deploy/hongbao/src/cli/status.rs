@@ -287,14 +287,18 @@ fn show(answers: &[(NodeId, Answer)]) -> String {
         let Ok(report) = answer else {
             return [&*name, "NO ANSWER", "", "", "", ""].map(str::to_owned);
         };
-        let state = if report.serving { "serving" } else { "NOT SERVING" }.to_owned();
+        let state = match (report.serving, report.is_out()) {
+            (false, _) => "NOT SERVING",
+            (true, true) => "FAILED OVER",
+            (true, false) => "serving",
+        };
         let issued: u64 = report.slots.values().map(|slot| slot.issued).sum();
         let held: u64 = report.slots.values().map(|slot| slot.held).sum();
         let leads = lead_words(&model::leads(report, &groups));
-        [name, state, copy_state(report, &groups), leads, grouped(issued), grouped(held)]
+        [name, state.to_owned(), copy_state(report, &groups), leads, grouped(issued), grouped(held)]
     });
     let head = ["node", "state", "copy of the data", "leads writes to", "packets given", "packets in stock"];
-    let serving = reports.iter().filter(|report| report.serving).count();
+    let serving = reports.iter().filter(|report| report.serving && !report.is_out()).count();
     let summary = format!("{serving} of {} nodes serve.", answers.len());
     format!("{summary}\n{}", table(&head, rows))
 }

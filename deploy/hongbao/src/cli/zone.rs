@@ -126,6 +126,7 @@ fn state(report: &ZoneReport) -> String {
         _ if is_half_alive => "HALF ALIVE",
         Some(ZoneHealth::Lost) => "LOST",
         Some(ZoneHealth::Degraded) => "DEGRADED",
+        _ if report.serving && report.is_failed_over() && !report.steps_in => "well",
         _ if report.serving => "serving",
         _ => "NOT SERVING",
     };

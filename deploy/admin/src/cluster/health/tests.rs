@@ -229,5 +229,5 @@ fn a_failover_is_recalled_until_the_zone_is_restored_also_while_it_steps_in() {
         reports.iter_mut().for_each(|report| report.steps_in = report.node.zone() == zone("b"));
     });
     let line = guide(&zones, &[zone("b")].into(), zone("b")).expect("a reminder").line(Language::English);
-    assert!(line.contains("steps in") && line.contains("`hongbao zone restore b "), "{line}");
+    assert!(line.contains("has stepped in") && line.contains("`hongbao zone restore b "), "{line}");
 }

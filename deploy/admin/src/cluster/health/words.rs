@@ -53,7 +53,10 @@ impl Symptom {
                 "it reaches the other zones, but they do not reach it",
                 "它能连上其他可用区，对方却连不上它",
             ),
-            Symptom::Flapping => language.pick("its links keep breaking", "链路反复中断"),
+            Symptom::Flapping => language.pick(
+                "its links have broken repeatedly in the last two minutes",
+                "链路在最近两分钟内反复中断",
+            ),
             Symptom::Slow => language.pick("it answers both other zones slowly", "对另外两个可用区应答缓慢"),
             Symptom::Stalled => language.pick("a store there is stalled", "有节点的存储停滞"),
         }
@@ -74,6 +77,9 @@ impl Judgement {
     pub fn describe(&self, language: Language) -> String {
         if self.symptom.is_some() {
             return language.pick("half alive", "时好时坏").to_owned();
+        }
+        if self.is_out && self.health == ZoneHealth::Serving {
+            return language.pick("well, but failed over", "已正常，但仍处于切出状态").to_owned();
         }
         if language == Language::English {
             return self.to_string();
@@ -170,11 +176,11 @@ fn to_restore(zone: ZoneId, own: &Judgement) -> [String; 2] {
     if own.steps_in {
         return [
             format!(
-                "Zone {zone} is failed over, and steps in because another zone cannot serve. If you do nothing, it \
-                 drops its users again when that zone is back. If it is well, restore it."
+                "Zone {zone} is failed over, and has stepped in for another zone. If you do nothing, it \
+                 drops its users again once that zone has been back for ten seconds. If it is well, restore it."
             ),
             format!(
-                "可用区 {zone} 已切出，因另一个可用区无法服务而临时顶替。如果不处理，那个可用区恢复后它会再次断开用户。\
+                "可用区 {zone} 已切出，因另一个可用区无法服务而临时顶替。如果不处理，那个可用区恢复十秒后它会再次断开用户。\
                  若它已正常，请将它切回。"
             ),
         ];
