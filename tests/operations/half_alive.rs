@@ -19,7 +19,11 @@ fn await_links(cluster: &DevCluster, what: &str, is_so: impl Fn(&Value) -> bool)
 fn a_zone_that_keeps_stopping_is_offered_for_failover_and_not_for_restore() {
     let cluster = DevCluster::up_without_payouts();
     for _ in 0..3 {
-        await_links(&cluster, "b answers", |link| link["silent_ms"].as_u64().is_some_and(|ms| ms < 1_000));
+        // A zone that has never answered is silent for as long as it has called.
+        await_links(&cluster, "b answers", |link| {
+            let silent_ms = link["silent_ms"].as_u64();
+            silent_ms.is_some_and(|ms| ms < 1_000) && silent_ms < link["calling_ms"].as_u64()
+        });
         cluster.signal("b1", "STOP");
         await_links(&cluster, "b is silent", |link| link["silent_ms"].as_u64() > Some(3_000));
         cluster.signal("b1", "CONT");

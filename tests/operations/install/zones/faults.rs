@@ -87,7 +87,13 @@ fn await_port(node: &str, is_open: bool) {
 
 /// Returns the time from the start of the command until b's port is closed and it leads no group.
 fn fail_over(operator: &Operator) -> Duration {
-    let cluster = operator.file("gala");
+    // The commands would wait for b. curl asks a1 alone, and needs a key that is not wrapped.
+    let copy =
+        "mkdir -p plain/tls; cp gala/cluster.toml plain; cp gala/tls/ca.crt gala/tls/person.crt plain/tls";
+    operator
+        .types(&format!("{copy}; age -d -i identity gala/tls/person.key >plain/tls/person.key"))
+        .expect(0);
+    let cluster = operator.file("plain");
     let is_out = || {
         let leads_nothing = leaders(path(&cluster), "a1").is_some_and(|all| !all.contains(&"b1".to_owned()));
         leads_nothing && TcpStream::connect((address_of("b1").as_str(), 443)).is_err()
