@@ -3,7 +3,6 @@
 //! Invariant: each refusal names its fix.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 use admin::api::UserPorts;
 use admin::api::program::Program;
@@ -55,10 +54,8 @@ fn check_move_from_balancers(situation: &Situation) -> Result<()> {
     }
     let moving =
         format!("the nodes are to take the place of the balancers beside {}", listed(&situation.balancers));
-    let takes_port = |node: &Node| {
-        let place = cluster.site_listens_at(node).and_then(|place| place.parse::<SocketAddr>().ok());
-        place.is_some_and(|place| place.ip().is_unspecified() && place.port() == HTTPS_PORT)
-    };
+    let everywhere = ["[::]", "0.0.0.0"].map(|host| format!("{host}:{HTTPS_PORT}"));
+    let takes_port = |node: &Node| cluster.site_listens_at(node).is_some_and(|at| everywhere.contains(&at));
     if let Some(Node { id, .. }) =
         cluster.balancers().find(|node| situation.balancers.contains(&node.id) && !takes_port(node))
     {
