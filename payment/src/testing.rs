@@ -57,13 +57,16 @@ pub struct Scene {
     pub kv: LocalKv,
     pub queue: TestQueue,
     pub clock: Arc<ManualClock>,
+    /// The time of a restore, as settlers see it.
+    pub restored_ms: Option<UnixMs>,
 }
 
 impl Scene {
     pub async fn new() -> Scene {
         let kv = LocalKv::with(BOOKS, 3);
         let clock = Arc::new(ManualClock::at(UnixMs(9_000)));
-        let scene = Scene { test: TestBuild::new(), kv, queue: TestQueue::default(), clock };
+        let scene =
+            Scene { test: TestBuild::new(), kv, queue: TestQueue::default(), clock, restored_ms: None };
         crate::fund::fund(&scene.kv, &scene.test.manifest).await.expect("funded");
         scene.test.preload(&scene.kv).await.expect("preloaded");
         scene.test.claim(&scene.kv).await;
@@ -123,7 +126,8 @@ impl Scene {
     pub fn settler_with(&self, faults: Injector, keys: Arc<OpenKeyring>) -> Settler {
         let kv = self.kv.through(faults.clone());
         let queue = self.queue.through(faults);
-        let event = self.test.event(EventState::Open);
+        let mut event = self.test.event(EventState::Open);
+        event.steering.restored_ms = self.restored_ms;
         let view = EventView {
             event,
             limits: Arc::default(),

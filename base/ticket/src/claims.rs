@@ -66,6 +66,10 @@ impl SlotClaims {
         SlotClaims { slot, claims: BTreeMap::new(), free }
     }
 
+    pub fn slot(&self) -> SlotNo {
+        self.slot
+    }
+
     /// Adds a key and value from the system group, if they are a claim or return of this build and slot. A
     /// repeated or invalid pair changes nothing.
     pub fn add_pair(&mut self, build: BuildId, key: &str, value: &[u8]) -> Result<(), ControlError> {

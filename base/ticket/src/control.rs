@@ -251,8 +251,8 @@ impl EventRecord {
             || self.slots.iter().any(|window| window.slot == slot && window.start_ms <= now)
     }
 
-    /// Returns true if users may hold packets of `slot` that no claim covers. That is possible if the slot
-    /// had begun when the cluster was restored.
+    /// Returns true if claims and returns of `slot` may be lost, so that the others do not say who has issued
+    /// a packet. That is so if the slot had begun when the cluster was restored.
     pub fn may_lack_claims(&self, slot: SlotNo) -> bool {
         let began =
             |restored| self.slots.iter().any(|window| window.slot == slot && window.start_ms <= restored);

@@ -11,14 +11,14 @@
 //!     and the process has no chunk            missing too: a journal has a chunk before its first packet
 //!     and the process still runs              missing too: it lost nothing, so somebody else has its key
 //! ```
-//! Journals are collected from all nodes into the build directory. A restored cluster has lost journals and
-//! claims, so in slots that began before the restore an unclaimed record counts as unjournalled.
+//! Journals are collected from all nodes into the build directory. A restored cluster has lost journals, claims
+//! and returns, so in slots that began before the restore any process may have claimed a record.
 //!
 //! Invariants:
 //! - A row is never judged by claims that are older than the row: `Journals` is opened after the rows are read.
 //! - Money is released only on the word of journals whose keys their nodes have endorsed.
-//! - A journal is ignored for records that another process had claimed. Otherwise one node could take packets
-//!   from any user.
+//! - A journal is ignored for records that another process is known to have kept. Otherwise one node could take
+//!   packets from any user.
 //! - Memory holds the claims of the build, the names of its chunks, and the entries of one chunk.
 //!
 //! Limits: if an access node signs two chunks with the same number, the one collected first is trusted.
@@ -90,10 +90,19 @@ pub(super) async fn trusted_issuers(
 
 /// Returns the process of the row's node that had claimed the row's record; `None` if none had.
 pub(super) fn claimant(claims: &SlotClaims, event: Option<&EventRecord>, row: &Row) -> Option<Owner> {
-    match claims.owner(row.file, row.index) {
-        None if event?.may_lack_claims(row.slot) => Some(Owner { node: row.node, boot_epoch: 0 }),
-        owner => owner.filter(|owner| owner.node == row.node),
-    }
+    let forgotten = || event?.may_lack_claims(row.slot).then_some(Owner { node: row.node, boot_epoch: 0 });
+    claims.owner(row.file, row.index).filter(|owner| owner.node == row.node).or_else(forgotten)
+}
+
+/// Returns true if another process than `issuer` had claimed the entry's record, and cannot have returned it.
+pub(super) fn is_foreign(
+    claims: &SlotClaims,
+    event: Option<&EventRecord>,
+    issuer: Owner,
+    entry: &JournalEntry,
+) -> bool {
+    claims.owner(entry.file, entry.index).is_some_and(|owner| owner != issuer)
+        && !event.is_some_and(|event| event.may_lack_claims(claims.slot()))
 }
 
 fn process_name(Owner { node, boot_epoch }: &Owner) -> String {
@@ -166,11 +175,10 @@ impl<'a> Journals<'a> {
         self.name_key
     }
 
-    /// Returns true if another process than `issuer` had claimed the entry's record.
     fn is_foreign(&self, issuer: Owner, entry: &JournalEntry) -> bool {
         let file = self.manifest.file(entry.file);
         let claims = file.and_then(|file| self.claims.get(&file.entry.slot));
-        claims.and_then(|claims| claims.owner(entry.file, entry.index)).is_some_and(|owner| owner != issuer)
+        claims.is_some_and(|claims| is_foreign(claims, self.event.as_ref(), issuer, entry))
     }
 
     fn read(&mut self, name: ChunkName) -> Vec<JournalEntry> {

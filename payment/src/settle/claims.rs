@@ -2,8 +2,8 @@
 //! claimed the record. A file's claims are read again when they do not cover an opening, which happens once
 //! for each new claim.
 //!
-//! A restored cluster has lost claims. In slots that began before the restore, any node may have issued an
-//! unclaimed record, so the proof alone decides.
+//! A restored cluster has lost claims and returns. In slots that began before the restore, any node may have
+//! issued a record, whoever had claimed it in the snapshot. So the proof alone decides.
 //!
 //! Invariant: a record counts as unclaimed only by claims that were read after its opening was leased.
 
@@ -41,7 +41,7 @@ impl Claims {
         let owner = claims.as_ref().ok_or_else(damaged)?.owner(file, index);
         let is_forgotten =
             || self.event.borrow().as_ref().is_some_and(|view| view.event.may_lack_claims(slot));
-        Ok(owner.map_or_else(is_forgotten, |owner| owner.node == node))
+        Ok(owner.is_some_and(|owner| owner.node == node) || is_forgotten())
     }
 
     /// Reads the claims of the files that these openings need.

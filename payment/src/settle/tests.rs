@@ -151,9 +151,9 @@ async fn a_stolen_node_key_pays_nothing_that_the_node_had_not_claimed() {
     assert_eq!(stored.rejections[&(stolen.packet, stolen.user)].reason, Reason::NotClaimed);
 }
 
-/// The cluster was restored in its first slot; what was claimed after the snapshot is forgotten.
+/// The cluster was restored in its first slot; what was claimed or returned after the snapshot is forgotten.
 #[tokio::test(start_paused = true)]
-async fn a_restored_cluster_pays_what_nobody_had_claimed_in_a_slot_that_had_begun() {
+async fn a_restored_cluster_pays_what_any_node_issued_in_a_slot_that_had_begun() {
     let scene = Scene::new().await;
     let openings = [1, 9, 20].map(|packet| scene.test.opening(1 + packet as u64, packet));
     for Opening { slot, file, .. } in [openings[0], openings[2]] {
@@ -167,18 +167,16 @@ async fn a_restored_cluster_pays_what_nobody_had_claimed_in_a_slot_that_had_begu
     let settler = settler_seeing(&scene, event);
 
     let node = "b1".parse().expect("a node");
-    let stolen = scene.test.proven(Opening { node, ..openings[1] });
-    [openings[0], stolen, openings[2]].iter().for_each(|opening| scene.force(opening));
+    let passed_on = scene.test.proven(Opening { node, ..openings[1] });
+    let early = openings[2];
+    [openings[0], passed_on, early].iter().for_each(|opening| scene.force(opening));
     assert_eq!(settler.settle_once().await, Ok((3, 3)));
-    let stored = scene.audit(&[openings[0], stolen, openings[2]]);
-    assert_eq!(stored.state(&scene.test, 1), Some(RowState::Pending));
-    for opening in [stolen, openings[2]] {
-        let reason = stored.rejections[&(opening.packet, opening.user)].reason;
-        assert_eq!(reason, Reason::NotClaimed, "{}", opening.packet);
-    }
+    let stored = scene.audit(&[openings[0], passed_on, early]);
+    assert_eq!([1, 9].map(|packet| stored.state(&scene.test, packet)), [Some(RowState::Pending); 2]);
+    assert_eq!(stored.rejections[&(early.packet, early.user)].reason, Reason::NotClaimed);
     let report = scene.report().await;
-    assert_eq!((report.totals.mismatches, report.unjournalled.count), (0, 1), "{:?}", report.findings);
-    assert_eq!(report.missing_journals.len(), 1, "the process that issued it is forgotten");
+    assert_eq!((report.totals.mismatches, report.unjournalled.count), (0, 2), "{:?}", report.findings);
+    assert_eq!(report.missing_journals.len(), 2, "the processes that issued them are forgotten");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ticket::control::EventRecord;
 use ticket::id::{PacketId, UserId};
 use ticket::journal::{ChunkName, JournalEntry, open_chunk};
 
@@ -14,7 +15,7 @@ use super::lookups::Lookup;
 use super::marks::Spot;
 use super::outcome::{FollowError, Stop};
 use crate::cores;
-use crate::reconcile::journals::trusted_issuers;
+use crate::reconcile::journals::{is_foreign, trusted_issuers};
 use crate::reconcile::report::Finding;
 
 /// Entries after which a round reads no further chunk.
@@ -32,7 +33,7 @@ impl Follower {
             return Ok(());
         }
         // An earlier edition would drop the entries of an amendment's files.
-        self.event().await?;
+        let event = self.event().await?;
         if names.iter().any(|name| !self.issuers.contains_key(&name.issuer)) {
             self.issuers = trusted_issuers(&self.sources, self.records.manifest().build).await?;
         }
@@ -49,7 +50,7 @@ impl Follower {
             }
         }
         chunks.reverse();
-        self.refuse_foreign(&mut chunks).await?;
+        self.refuse_foreign(&mut chunks, event.as_ref()).await?;
         let trusted = chunks.iter().filter_map(|(_, chunk)| chunk.as_ref().ok()).flatten();
         self.issue(trusted.copied().collect()).await?;
         self.chunks.truncate(self.chunks.len() - chunks.len());
@@ -74,13 +75,16 @@ impl Follower {
     async fn refuse_foreign(
         &self,
         chunks: &mut [(ChunkName, Result<Vec<JournalEntry>, String>)],
+        event: Option<&EventRecord>,
     ) -> Result<(), FollowError> {
         let entries = chunks.iter().filter_map(|(_, chunk)| chunk.as_ref().ok()).flatten();
         let files: BTreeSet<_> = entries.map(|entry| entry.file).collect();
         let claims = self.records.claims(&*self.sources.kv, files).await?;
         for (name, chunk) in chunks {
-            let owner = |entry: &JournalEntry| claims.get(&entry.file)?.owner(entry.file, entry.index);
-            if chunk.iter().flatten().filter_map(owner).any(|owner| owner != name.issuer) {
+            let is_of_another = |entry: &JournalEntry| {
+                claims.get(&entry.file).is_some_and(|claims| is_foreign(claims, event, name.issuer, entry))
+            };
+            if chunk.iter().flatten().any(is_of_another) {
                 *chunk = Err("another process claimed its records".to_owned());
             }
         }

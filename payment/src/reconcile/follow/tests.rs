@@ -174,6 +174,17 @@ async fn a_journal_of_a_process_that_had_not_claimed_the_record_confirms_nothing
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_restore_a_journal_confirms_records_that_another_process_may_have_returned() {
+    let (scene, _) = Scene::settled(&[(1, 1)]).await;
+    let mut event = scene.test.event(EventState::Open);
+    event.steering.restored_ms = Some(event.slots[0].start_ms);
+    scene.set_event(&event).await;
+    scene.journal(("b1", 0), &[(1, 1)]).await;
+    let progress = Run::new(&scene).after(Duration::ZERO).await;
+    assert_eq!((progress.ignored_chunks, progress.unjournalled.count), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_journal_whose_key_its_node_did_not_endorse_confirms_nothing() {
     let (scene, _) = Scene::settled(&[(1, 1)]).await;
     let name: ChunkName = "a1-1-1.hbj".parse().expect("a name");

@@ -5,13 +5,9 @@
 //!
 //! Invariant: a packet that has a row is not enqueued.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvsvr::api::Kv;
-use ticket::claims::SlotClaims;
-use ticket::control::file_claims_prefix;
-use ticket::id::{BuildId, FileNo};
 use ticket::keys::ProofMaster;
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
@@ -87,7 +83,7 @@ impl<'a> Reopener<'a> {
         }
         lost.retain(|row| keys.check(row.key).is_ok());
         for some in lost.chunks(OPENINGS_PER_CALL) {
-            let mut openings = openings_of(evidence, some).await?;
+            let mut openings = openings_of(evidence, some)?;
             self.prove(kv, &mut openings).await?;
             self.nodes.enqueue(&openings).await.map_err(RecoverError::Nodes)?;
         }
@@ -136,35 +132,16 @@ impl<'a> Reopener<'a> {
 }
 
 /// Returns the openings that left these rows, without proofs.
-async fn openings_of(evidence: &mut Evidence<'_>, rows: &[Row]) -> Result<Vec<Opening>, RecoverError> {
-    let build = evidence.records.manifest().build;
-    let first_rows: BTreeMap<FileNo, &Row> = rows.iter().map(|row| (row.file, row)).collect();
-    let mut claims = BTreeMap::new();
-    for (file, row) in first_rows {
-        claims.insert(file, claims_on_file(evidence.kv(), build, row).await?);
-    }
+fn openings_of(evidence: &mut Evidence<'_>, rows: &[Row]) -> Result<Vec<Opening>, RecoverError> {
     let mut openings = Vec::new();
     for row in rows {
         let planned = evidence.records.read(row.file, row.index)?;
         let planned =
             planned.filter(|(_, it)| it.id == row.packet && it.key == row.key && it.amount == row.amount);
         let (record, _) = planned.ok_or(RecoverError::NotInPlan(row.packet))?;
-        // A record may have passed to another node after the snapshot. Settlers know only its earlier owner.
-        let node = claims[&row.file].owner(row.file, row.index).map_or(row.node, |owner| owner.node);
-        openings.push(Opening { record, node, ..row.opening() });
+        openings.push(Opening { record, ..row.opening() });
     }
     Ok(openings)
-}
-
-async fn claims_on_file(kv: &dyn Kv, build: BuildId, row: &Row) -> Result<SlotClaims, RecoverError> {
-    let pairs = kv.range(file_claims_prefix(build, row.slot, row.file).as_bytes()).await?.pairs;
-    // The file's length does not matter here.
-    let mut claims = SlotClaims::new(row.slot, [(row.file, u32::MAX)]);
-    for pair in pairs {
-        let added = claims.add_pair(build, &String::from_utf8_lossy(&pair.key), &pair.value);
-        added.map_err(|error| RecoverError::Damaged(error.to_string()))?;
-    }
-    Ok(claims)
 }
 
 async fn without_rows(kv: &dyn Kv, rows: Vec<Row>) -> Result<Vec<Row>, RecoverError> {

@@ -77,7 +77,7 @@ impl Nodes for Fixture {
 impl Fixture {
     /// Creates clusters whose directory has journalled these wins.
     async fn new(wins: &[(u64, usize)]) -> Fixture {
-        let new = Scene::new().await;
+        let new = Scene { restored_ms: Some(RESTORED), ..Scene::new().await };
         new.journal(("a1", 1), wins).await;
         Fixture {
             lost: Scene::new().await,

@@ -45,6 +45,22 @@ async fn a_journal_takes_nothing_from_the_users_of_other_nodes() {
     assert_eq!(scene.credit_all().await.count, 2);
 }
 
+/// The snapshot has a1's claim. Its return, and b1's claim of the same records, came later.
+#[tokio::test(start_paused = true)]
+async fn after_a_restore_a_journal_counts_for_records_that_another_process_may_have_returned() {
+    let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
+    let mut event = scene.test.event(EventState::Open);
+    event.steering.restored_ms = Some(event.slots[0].start_ms);
+    scene.set_event(&event).await;
+    scene.journal(("a1", 1), &[(1, 1)]).await;
+    scene.journal(("b1", 0), &[(2, 6)]).await;
+    assert_eq!(scene.report().await.verdict, Verdict::Clean);
+
+    scene.journal(("b1", 1), &[(9, 1)]).await;
+    let twice = Finding::Issued { packet: scene.test.packets[1].packet, users: [UserId(1), UserId(9)] };
+    assert!(scene.report().await.findings.contains(&twice), "b1 takes nothing that a1 has issued");
+}
+
 #[tokio::test(start_paused = true)]
 async fn packets_that_nobody_had_claimed_or_that_were_issued_twice_are_found() {
     let (scene, _) = Scene::settled(&[(1, 1), (3, 9)]).await;
