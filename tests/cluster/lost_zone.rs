@@ -28,11 +28,18 @@ impl Winners {
     }
 }
 
-fn await_advice(cluster: &DevCluster, advice: &str) {
-    eventually(advice, || {
-        let listed = cluster.run("zone list").out;
-        (listed.contains(advice) && listed.contains("Zone a is serving without a2.")).then_some(())
+/// Waits until `zone list` has zone b in this state and health, and checks the advice that people then read.
+fn await_zone_b(cluster: &DevCluster, state: &str, health: &str, down: &[&str], advice: &str) {
+    let expected = json!([["active", "serving", ["a2"]], [state, health, down], ["active", "serving", []]]);
+    eventually(&format!("zone b is {state} and {health}"), || {
+        let listed = Some(cluster.run("zone list -o json")).filter(|ran| !ran.out.is_empty())?.json();
+        let zones = listed["zones"].as_array()?;
+        let is_steady = zones.iter().take(2).all(|zone| zone["symptom"].is_null());
+        let seen = zones.iter().map(|zone| json!([zone["state"], zone["health"], zone["nodes_down"]]));
+        (is_steady && seen.collect::<Value>() == expected).then_some(())
     });
+    let listed = cluster.run("zone list").out;
+    assert!(listed.contains(advice) && listed.contains("Zone a is serving without a2."), "{listed}");
 }
 
 fn check_everybody_calls_b_lost(cluster: &DevCluster) {
@@ -67,14 +74,20 @@ fn a_lost_zone_is_failed_over_and_restored_while_nodes_are_down_and_every_winner
     for node in ZONE_B {
         winners.add(&cluster, node, || cluster.kill(node));
     }
-    await_advice(&cluster, "Zone b is lost. Its users move to the other two zones");
+    await_zone_b(
+        &cluster,
+        "active",
+        "lost",
+        &ZONE_B,
+        "Zone b is lost. Its users move to the other two zones",
+    );
     check_everybody_calls_b_lost(&cluster);
     cluster.run("zone failover a --yes").says(7, &["--force"]);
     cluster.run("zone failover b --yes").says(0, &["zone b is failed over"]);
     winners.add(&cluster, "a3", || {});
 
     let _returned = ["b1", "b2"].map(|node| Background::start(&mut cluster.serve(node)));
-    await_advice(&cluster, "restore it: `hongbao zone restore b");
+    await_zone_b(&cluster, "failed", "serving", &["b3"], "restore it: `hongbao zone restore b");
     cluster.run("zone restore b --yes").says(0, &["zone b is active", "still down: b3"]);
     winners.add(&cluster, "b2", || {});
 

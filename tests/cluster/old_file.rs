@@ -27,7 +27,13 @@ fn with_an_old_file_commands_are_right_or_refuse_and_a_console_sees_nodes_come_a
     cluster.add_node("b2 --storage");
     cluster.run("kv member move queue-0-1 b2 --yes").expect(0);
     console.picture("it shows a2", |picture| nodes_in_zone_a(picture) == 2);
-    eventually("status counts all nodes", || old("status").out.starts_with("5 of 5").then_some(()));
+    eventually("status counts all nodes", || {
+        let status = old("status -o json").json();
+        let serving = status["nodes"].as_array()?.iter().filter(|node| node["report"]["serving"] == true);
+        (serving.count() == 5).then_some(())
+    });
+    let status = old("status").out;
+    assert!(status.starts_with("5 of 5"), "{status}");
     old("queue stats").expect(0);
     old("kv rebalance --dry-run -o json").fails(4, "older_cluster_file").says(4, &["b2"]);
     let build = cluster.build("gala", &[]);

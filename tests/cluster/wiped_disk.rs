@@ -65,7 +65,7 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
         .says(7, &["c1"]);
 
     let replace = "kv member replace c1 --reason test";
-    cluster.run(replace).says(2, &["--yes"]);
+    cluster.run(&format!("{replace} -o json")).fails(2, "needs_confirmation").says(2, &["--yes"]);
     assert_eq!(cluster.json(&format!("{replace} --dry-run"))["changed"], false);
     let replaced = cluster.json(&format!("{replace} --yes"));
     assert_eq!((&replaced["changed"], &replaced["disk"]), (&Value::Bool(true), &new));

@@ -96,7 +96,7 @@ fn an_amendment_and_its_withdrawal_each_take_a_second_treasurer_who_sees_the_cha
     people.types("ada", &undo).says(0, &["taken back"]);
     assert_eq!(funded_fen(&people.cluster), 600_000);
     assert_eq!(people.cluster.run("slot list").expect(0).out, slots);
-    people.types("ada", &amend).says(7, &["hongbao approve"]);
+    people.types("ada", &format!("{amend} -o json")).fails(7, "awaits_approval");
     people.types("ada", &format!("reconcile run --build {}", path(&original))).expect(0);
 }
 

@@ -223,7 +223,11 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
         .run(&format!("{delete} --accept unreleased --reason cash --dry-run"))
         .says(0, &["would delete"]);
     event.pay(&people.cluster);
-    people.cluster.run(&delete).says(4, &["repeat `hongbao event archive --out /", " --build /"]);
+    people
+        .cluster
+        .run(&format!("{delete} -o json"))
+        .fails(4, "archive_outdated")
+        .says(4, &["`hongbao event archive --out /", " --build /"]);
 
     people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
     let archived = event.run(&people.cluster, "event archive --out FILE -o json").expect(0).json();
@@ -251,10 +255,12 @@ fn under_a_users_daily_limit_a_deletion_waits_for_midnight_unless_two_treasurers
     people.add(None, "bob", "treasurer", Some("ada"));
 
     let delete = event.line("event delete --archive FILE --yes");
-    let early = people.types("ada", &format!("{delete} --dry-run"));
+    let early = people.types("ada", &format!("{delete} --dry-run -o json"));
     // Midnight may pass during the test.
     if today() == paid_on {
-        early.says(7, &["limit of 20.00 yuan", "00:00:00 +08:00", "--accept daily_limit"]);
+        early
+            .fails(7, "paid_today")
+            .says(7, &["limit of 20.00 yuan", "00:00:00 +08:00", "--accept daily_limit"]);
     }
     let accepting = format!("{delete} --accept daily_limit --reason last-event");
     let asked = people.types("ada", &accepting).says(7, &["no longer count against users' daily limit"]);

@@ -211,7 +211,8 @@ fn steer(cluster: &DevCluster, build: &Path) {
         eventually("what is left goes on at half the pace", || (outcome("a1") == "packet").then_some(()));
     }
     cluster
-        .types("rules set pace_percent=70 --expect-version 0 --yes", build)
+        .types("rules set pace_percent=70 --expect-version 0 --yes -o json", build)
+        .fails(4, "contended")
         .says(4, &["rules history", "not 0"]);
     cluster.types("rules set pace=70 --yes", build).says(2, &["did you mean pace_percent"]);
     cluster.types("slot extend rain --by 5m", build).says(2, &["would change", "slot rain"]);

@@ -170,7 +170,7 @@ fn no_release_cuts_a_followers_delay_short_unless_it_is_told_to() {
     let postponed = desk.types(&format!("{FINISH} --grace 0 -o json")).expect(6).json();
     assert_eq!(postponed["waiting"]["for"], "review");
     let advice = "`hongbao reconcile run --follow --event gala";
-    desk.types("reconcile run --event gala --release").says(6, &["waits 3h", "--delay 0", advice]);
+    desk.types(release).fails(6, "review_period").says(6, &["waits 3h", "--delay 0", advice]);
     assert_eq!(desk.cluster.json("payout status")["builds"][0]["released_fen"], 0);
 
     desk.types(&format!("{release} --delay 0")).expect(0);

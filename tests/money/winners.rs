@@ -92,7 +92,9 @@ fn the_exported_winners_are_what_users_were_told_also_after_the_next_event_began
     let told: BTreeSet<Winner> =
         ["1", "007", NAME, &LARGE_ID.to_string()].map(|user| new_winner(&cluster, user)).into();
     let totals = finish(&cluster, &gala);
-    export(&cluster, &finale, &file("early.csv")).says(3, &["was never activated", "was not written"]);
+    export(&cluster, &finale, &file("early.csv"))
+        .fails(3, "never_activated")
+        .says(3, &["early.csv was not written"]);
     assert!(!file("early.csv").exists());
 
     cluster.begin(&finale, SLOT_SECONDS);

@@ -9,6 +9,8 @@ use tests::event::{ORDER, build};
 use tests::payouts::{close_and_release, succeed};
 use tests::{DevCluster, eventually, hongbao, path};
 
+const DAY_MS: u64 = 86_400_000;
+
 /// Returns the checks that are not passed, each as `verdict check: detail`. Disks and limits are this machine's own.
 fn complaints(cluster: &DevCluster, more: &str, code: i32) -> Vec<String> {
     let told = cluster.run(&format!("doctor{more} -o json")).expect(code).json();
@@ -63,9 +65,12 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     cluster.run("rules set degrade=L4 switch.opens=off --yes").expect(0);
     assert!(cluster.run("degrade set L4 --ttl 2s --yes").expect(0).err.contains("it stays after the --ttl"));
     assert!(cluster.run("status").out.contains("warning: degrade is L4 until `hongbao degrade set L0"));
-    eventually("a1 shows its new certificate", || {
-        cluster.run("status").out.contains("a1: one of its certificates expires in 9 days").then_some(())
+    let status = cluster.status_when("a1 shows its new certificate", |status| {
+        let report = tests::report_of(status, "a1");
+        let times = report["tls"]["expires_ms"].as_u64().zip(report["activity"]["now_ms"].as_u64());
+        report["tls"]["is_behind"] == false && times.is_some_and(|(end, now)| end < now + 10 * DAY_MS)
     });
+    assert!(status.out.contains("a1: one of its certificates expires in 9 days"), "{}", status.out);
     let page = cluster.ask(("a1", "admin"), "GET /metrics", &[], "").body;
     let left = page.lines().find_map(|line| line.strip_prefix("hongbao_certificate_expires_seconds"));
     let left: f64 = left.and_then(|rest| rest.rsplit(' ').next()?.parse().ok()).expect("a figure");
@@ -96,15 +101,23 @@ fn openssl(cluster: &DevCluster, words: &str) {
     tests::run(Command::new("openssl").args(words.split(' ')).current_dir(folder)).expect(0);
 }
 
+/// Waits until a1 uses the certificates on its disk, and reports this of them.
+fn await_tls_of_a1(cluster: &DevCluster, is_so: impl Fn(&Value) -> bool) {
+    eventually("a1 has loaded the certificate", || {
+        let status = cluster.run("status -o json").json();
+        let tls = &tests::report_of(&status, "a1")["tls"];
+        (tls["is_behind"] == false && is_so(tls)).then_some(())
+    });
+}
+
 #[test]
 fn an_edge_certificate_that_expires_lacks_its_key_or_uses_rsa_is_reported_and_stops_no_command() {
     let cluster = DevCluster::up();
     openssl(&cluster, "ecparam -name prime256v1 -genkey -noout -out edge.key");
     openssl(&cluster, "req -x509 -days 5 -subj /CN=edge -key edge.key -out edge.crt");
-    let warning = "a1: edge.crt expires in 4 days: replace it";
-    let said = eventually("a1 has loaded the certificate", || {
-        Some(complaints(&cluster, "", 0).join("\n")).filter(|said| said.contains(warning))
-    });
+    await_tls_of_a1(&cluster, |tls| tls["expires_first"] == "edge");
+    let said = complaints(&cluster, "", 0).join("\n");
+    assert!(said.contains("a1: edge.crt expires in 4 days: replace it"), "{said}");
     assert!(!said.contains("tls issue"), "{said}");
     cluster.run("tls show").says(0, &["a1: the date is that of edge.crt"]);
 
@@ -116,10 +129,8 @@ fn an_edge_certificate_that_expires_lacks_its_key_or_uses_rsa_is_reported_and_st
 
     let request = "req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=edge -keyout edge.key -out edge.crt";
     openssl(&cluster, request);
-    let warning = "warn certificates: a1: its certificate for users has an RSA key";
-    eventually("a1 has loaded the certificate", || {
-        complaints(&cluster, "", 0).into_iter().find(|line| line.starts_with(warning))
-    });
+    await_tls_of_a1(&cluster, |tls| tls["edge_is_rsa"] == true);
+    check(&complaints(&cluster, "", 0), &["warn certificates: a1: its certificate for users has an RSA key"]);
 }
 
 #[test]

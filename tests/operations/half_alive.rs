@@ -42,10 +42,11 @@ fn a_zone_that_keeps_stopping_is_offered_for_failover_and_not_for_restore() {
     });
 
     cluster.run("zone failover b --force --yes").expect(0);
-    let status = eventually("status recalls the failover", || {
-        Some(cluster.run("status").out)
-            .filter(|out| out.contains("Zone b is failed over, and is half alive."))
-    });
+    let is_out_and_half_alive = |status: &Value| {
+        tests::report_of(status, "b1")["failed_over"] == true && status["zones"]["b"]["symptom"].is_string()
+    };
+    let status = cluster.status_when("status recalls the failover", is_out_and_half_alive).out;
+    assert!(status.contains("Zone b is failed over, and is half alive."), "{status}");
     assert!(!status.contains("hongbao zone"), "{status}");
 }
 

@@ -76,11 +76,19 @@ impl Site {
         run(&mut self.command(line))
     }
 
-    fn await_output(&self, line: &str, code: i32, text: &str) -> String {
-        eventually(&format!("{line} says {text:?}"), || {
-            let ran = self.run(line);
-            println!("{}", ran.out);
-            (ran.code == code && ran.out.contains(text)).then_some(ran.out)
+    /// Waits until `status` exits with `code` and its JSON shows a state. Returns that JSON.
+    fn await_status(&self, what: &str, code: i32, is_reached: impl Fn(&Value) -> bool) -> Value {
+        await_json(what, &mut self.command("status -o json"), code, is_reached)
+    }
+
+    /// Waits until the public ports of a1, b1 and c1 are in these states. Returns the JSON of `status`.
+    fn await_ports(&self, code: i32, states: [&str; 3]) -> Value {
+        self.await_status(&format!("the ports are {states:?}"), code, |status| {
+            let ports = &status["site"]["ports"];
+            NODES.into_iter().zip(states).all(|(node, state)| {
+                items(ports)
+                    .any(|port| port["is_direct"] == false && port["node"] == node && port["state"] == state)
+            })
         })
     }
 
@@ -98,14 +106,36 @@ impl Site {
     }
 }
 
+fn await_json(what: &str, command: &mut Command, code: i32, is_reached: impl Fn(&Value) -> bool) -> Value {
+    eventually(what, || {
+        let ran = run(command);
+        println!("{}", ran.out);
+        (ran.code == code).then(|| ran.json()).filter(&is_reached)
+    })
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
 fn has_problem(picture: &Value, kind: &str) -> bool {
     picture["problems"].as_array().expect("problems").iter().any(|problem| problem["kind"] == kind)
+}
+
+fn has_finding(status: &Value, kind: &str) -> bool {
+    items(&status["site"]["findings"]).any(|finding| finding["kind"] == kind)
+}
+
+/// Checks that one of these findings or notices says `text`.
+fn check_says(list: &Value, text: &str) {
+    assert!(items(list).any(|item| item["en"].as_str().is_some_and(|en| en.contains(text))), "{list}");
 }
 
 #[test]
 fn a_public_port_that_phones_cannot_use_is_a_problem_on_every_screen() {
     let mut site = Site::up();
-    site.await_output("status", 0, "3 of 3 public ports answer as phones expect.");
+    site.await_ports(0, ["open"; 3]);
+    site.run("status").says(0, &["3 of 3 public ports answer as phones expect."]);
     site.await_failing(1, 0);
 
     // The address is changed and the node not restarted, so nothing listens there.
@@ -113,32 +143,39 @@ fn a_public_port_that_phones_cannot_use_is_a_problem_on_every_screen() {
     site.lead_to([0, 1, 2]);
     let refused =
         format!("Phones cannot use https://{0} (b1, {0}): it refuses connections", site.addresses[1]);
-    let status = site.await_output("status", 10, &refused);
+    site.await_ports(10, ["open", "failing", "open"]);
+    let status = site.run("status").expect(10).out;
+    assert!(status.contains(&refused), "{status}");
     assert!(status.starts_with("3 of 3 nodes serve."), "{status}");
-    site.await_output("doctor", 10, &refused);
+    let checks = site.run("doctor").expect(10).out;
+    assert!(checks.contains(&refused), "{checks}");
     site.await_failing(1, 1);
     let mut console = StreamingCommand::start(&mut site.command("status --watch -o json"));
     console.picture("the port fails", |picture| has_problem(picture, "site_failing"));
 
     site.lead_to([2, 1, 0]);
-    site.await_output("status", 10, "it leads to c1");
+    let status = site.await_ports(10, ["failing"; 3]);
+    check_says(&status["site"]["findings"], "it leads to c1");
 }
 
 #[test]
 fn the_certificate_is_judged_as_a_phone_would_and_its_expiry_is_noticed() {
     let site = Site::up();
-    let mut stranger = site.command("status");
+    let mut stranger = site.command("status -o json");
     stranger.env("SSL_CERT_FILE", site.file("tls/ca.crt"));
-    eventually("an unknown issuer is only a warning", || {
-        let ran = run(&mut stranger);
-        (ran.code == 0 && ran.out.contains("does not trust the certificate's issuer")).then_some(())
-    });
+    let is_unchecked = |status: &Value| has_finding(status, "site_unchecked");
+    let status = await_json("an unknown issuer is only a warning", &mut stranger, 0, is_unchecked);
+    check_says(&status["site"]["findings"], "does not trust the certificate's issuer");
 
     site.certify("DNS:other.test", 90);
-    site.await_output("status", 10, "its certificate is for another name");
+    let status = site.await_ports(10, ["failing"; 3]);
+    check_says(&status["site"]["findings"], "its certificate is for another name");
 
     site.certify("IP:127.0.0.1", 10);
-    site.await_output("status", 0, "The phones' certificate expires in ");
+    let status = site.await_status("the expiry is a notice", 0, |status| {
+        items(&status["notices"]).any(|notice| notice["code"] == "site_certificate_expiring")
+    });
+    check_says(&status["notices"], "The phones' certificate expires in ");
     site.await_metric("a1", "hongbao_notices{code=\"site_certificate_expiring\"} 1");
 }
 
@@ -146,18 +183,23 @@ fn the_certificate_is_judged_as_a_phone_would_and_its_expiry_is_noticed() {
 fn a_port_that_is_rightly_closed_is_no_fault_and_a_blocked_one_is() {
     let site = Site::up();
     site.run("zone failover b --force --yes").expect(0);
-    let status = site.await_output("status", 0, "closed because a node is down, cut off or failed over: 1");
+    site.await_ports(0, ["open", "closed", "open"]);
+    let status =
+        site.run("status").says(0, &["closed because a node is down, cut off or failed over: 1"]).out;
     assert!(status.contains("hongbao zone restore b") && !status.contains("problem:"), "{status}");
     site.await_metric("b1", "hongbao_user_ports_closed{reason=\"failed_over\"} 1");
 
     let squatter = TcpListener::bind(&site.addresses[1]).expect("b1 has closed its port");
     site.run("zone restore b --yes").expect(0);
-    let status = site.await_output("status", 10, "problem: b1 cannot listen for users");
+    site.await_status("b1 is blocked", 10, |status| has_finding(status, "site_blocked"));
+    let status = site.run("status").expect(10).out;
+    assert!(status.contains("problem: b1 cannot listen for users"), "{status}");
     assert!(!status.contains("Phones cannot use https://127.0.0.1:"), "{status}");
     site.await_metric("b1", "hongbao_user_ports_closed{reason=\"blocked\"} 1");
 
     drop(squatter);
-    site.await_output("status", 0, "3 of 3 public ports");
+    site.await_ports(0, ["open"; 3]);
+    site.run("status").says(0, &["3 of 3 public ports"]);
 }
 
 #[test]
@@ -165,6 +207,10 @@ fn doctor_names_the_node_to_which_the_shared_address_does_not_lead() {
     let site = Site::up();
     let [a1, b1, _] = &site.addresses;
     site.declare(&format!("shared = ['{a1}']\nnodes.b1 = '{b1}'"));
-    let checks = site.await_output("doctor", 0, "phones may not find c1");
+    let is_warning = |check: &Value| check["check"] == "addresses" && check["verdict"] == "warn";
+    let has_warning = |told: &Value| items(&told["checks"]).any(is_warning);
+    let told = await_json("doctor warns of an address", &mut site.command("doctor -o json"), 0, has_warning);
+    let checks = told["checks"].to_string();
+    assert!(checks.contains("phones may not find c1"), "{checks}");
     assert!(!checks.contains("find a1") && !checks.contains("find b1"), "{checks}");
 }

@@ -182,7 +182,7 @@ fn a_banks_own_template_is_paid_and_its_later_answers_are_booked() {
     export("DIR/1.csv")
         .says(0, &["in 2 orders", "no name or account", "user 3", "the event knows 2 of them"]);
     write("staff.csv", "用户,户名,账号\n1,甲,6201\n2,乙,6202\n3,丙,6203");
-    export("DIR/2.csv").says(7, &["add --new"]);
+    export("DIR/2.csv -o json").fails(7, "orders_open").says(7, &["--new"]);
     export("DIR/2.csv --new").expect(0);
     let accounts: Vec<String> = event.exported("2.csv").into_iter().map(|mut row| row.remove(1)).collect();
     assert_eq!(accounts, ["6203"]);

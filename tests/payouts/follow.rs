@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::people::People;
-use tests::{Background, DevCluster, Ran, eventually, path, program, run};
+use tests::{Background, DevCluster, NODES, Ran, bearer, eventually, path, program, run};
 
 use super::killed_node::open_for_another;
 
@@ -118,11 +118,16 @@ fn winners_wait_for_the_finish_until_the_treasury_is_asked_and_ctrl_c_does_not_s
     let cluster = DevCluster::up();
     launch_on_a_terminal(&cluster, "finish").end().says(0, &["Winners are paid at the finish"]);
     let fen = win(&cluster, 1);
-    let waiting = eventually("status says that winners wait", || {
-        Some(cluster.run("status"))
-            .filter(|ran| ran.out.contains("winners of event gala wait for its finish"))
-    });
-    waiting.says(0, &[&format!("hongbao {}", follow_line(""))]);
+    let token = fs::read_to_string(Path::new(cluster.dir()).join("secrets/admin.token")).expect("a token");
+    for node in NODES {
+        eventually("the winners wait", || {
+            let (_, watched) =
+                cluster.ask((node, "admin"), "GET /v1/watch", &[&bearer(token.trim())], "").json();
+            (watched["waiting"][0]["event"] == "gala").then_some(())
+        });
+    }
+    let advice = format!("hongbao {}", follow_line(""));
+    cluster.run("status").says(0, &["winners of event gala wait for its finish", &advice]);
     assert!(!cluster.has_payouts());
 
     let mut follower = follow(&cluster, "");
@@ -162,7 +167,9 @@ fn the_treasury_pays_what_two_treasurers_approve_and_no_more_also_after_the_loss
     people.add(None, "ada", "treasurer", None);
     people.add(None, "bob", "treasurer", Some("ada"));
     let cluster = &people.cluster;
-    let ask = |options: &str| follow_as_ada(cluster, options).end().says(7, &["hongbao approve"]);
+    let ask = |options: &str| {
+        follow_as_ada(cluster, &format!("{options} -o json")).end().fails(7, "awaits_approval")
+    };
 
     let first = win(cluster, 1);
     let refused = ask("--ceiling 0.01");

@@ -88,7 +88,9 @@ fn the_sample_wallet_stores_a_refusal_but_no_obstacle_that_may_pass() {
 fn a_check_says_what_it_would_pay_and_pays_nothing_without_consent() {
     let wallet = SampleWallet::start();
     check(&wallet, &["--dry-run"]).says(0, &["would pay 2 fen to tester"]);
-    check(&wallet, &[]).says(2, &["really pays 2 fen to tester", "add --yes"]);
+    check(&wallet, &["-o", "json"])
+        .fails(2, "needs_confirmation")
+        .says(2, &["really pays 2 fen to tester", "--yes"]);
     assert_eq!(wallet.balances(), BTreeMap::new());
 }
 

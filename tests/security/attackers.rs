@@ -473,9 +473,9 @@ async fn steal_as_a_settler(event: &AttackedEvent) {
     let found = within(SETTLED_WITHIN, "the thefts are found", || {
         let error: serde_json::Value =
             serde_json::from_str(event.reconcile(" -o json").err.lines().last()?).ok()?;
-        error["error"]["fields"]["findings"]["row"].is_u64().then(|| event.reconcile(""))
+        error["error"]["fields"]["findings"]["row"].is_u64().then(|| event.reconcile(" -o json"))
     });
-    found.says(8, &["queue", "row 1", "nothing was credited"]);
+    found.fails(8, "mismatches").says(8, &["queue", "row 1", "nothing was credited"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -121,9 +121,10 @@ fn a_treasurer_who_acts_alone_neither_begins_early_nor_pays_before_the_review() 
     people.types("ada", &format!("deploy activate {at_once}")).expect(7);
     let follower = company.start(launch);
     eventually("her other requests are overtaken", || {
-        let listed = people.types("bob", "approvals").expect(0).out;
-        (listed.matches("overtaken").count() == 2).then_some(())
+        (people.states().iter().filter(|state| *state == "obsolete").count() == 2).then_some(())
     });
+    let listed = people.types("bob", "approvals").expect(0).out;
+    assert_eq!(listed.matches("overtaken").count(), 2, "{listed}");
 
     let early = format!("slot move rain --start {} --yes", in_utc(NOTICE));
     people.types("eve", &early).says(5, &["before its approved start", "takes two treasurers"]);

@@ -40,6 +40,7 @@ fn a_command_waits_on_a_terminal_or_with_wait_until_it_is_approved_or_declined()
     let activate =
         format!("deploy activate --build {} --start-in 0 --slot 600 --yes --wait -o json", path(&build));
     answered(&people, "decline --reason 未到账", ada(&script, &activate))
+        .fails(7, "request_declined")
         .says(7, &["王芳 declined the request: 未到账"]);
     let activated = answered(&people, "approve --yes", ada(&script, &activate)).expect(0).json();
     assert_eq!(activated["changed"], true);

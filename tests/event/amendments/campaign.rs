@@ -68,7 +68,7 @@ fn a_cut_in_published_prizes_needs_a_reason_that_the_approval_and_the_statements
     let asked = people.types("ada", &amend).expect(7);
     people.types("bob", "approvals -o json").says(0, &[cut, "赞助商撤资"]);
     people.approve("bob", &asked);
-    people.types("ada", &amend.replace("赞助商撤资", "another")).says(7, &["hongbao approve"]);
+    people.types("ada", &amend.replace("赞助商撤资", "another -o json")).fails(7, "awaits_approval");
     people.types("ada", &amend).expect(0);
     await_terms(&people.cluster, "2,000, worth 4,000.00 yuan");
     let undo =

@@ -150,7 +150,8 @@ fn an_event_whose_log_is_cut_off_moves_no_money_until_it_is_checked_against_the_
     company.start_restored(into);
     company.insists(RELEASE).expect(REFUSED);
     company
-        .insists("money catch-up --event gala --accept-loss --reason lost --yes")
+        .insists("money catch-up --event gala --accept-loss --reason lost --yes -o json")
+        .fails(REFUSED, "records_lost")
         .says(REFUSED, &["--statement"]);
     let statement = company.wallet.as_ref().expect("a wallet").statement();
     company.insists(&format!("money catch-up --event gala --statement {} --yes", path(&statement))).expect(0);
@@ -237,6 +238,18 @@ async fn a_cluster_uploads_a_snapshot_after_its_last_event_only_if_it_has_change
     assert_eq!(newest_when_due().await, saved + 1);
 }
 
+/// Waits until `status` has a problem of the treasury, and checks that it names the cause.
+fn await_treasury_problem(company: &Company, cause: &str) {
+    let problems = eventually("the treasury reports a problem", || {
+        let status = company.cluster.run("status -o json").json();
+        let notices = status["notices"].as_array()?.iter();
+        let problems = notices.filter(|notice| notice["code"] == "treasury_problem");
+        let problems: Vec<&str> = problems.filter_map(|notice| notice["en"].as_str()).collect();
+        (!problems.is_empty()).then(|| problems.join("\n"))
+    });
+    assert!(problems.contains(cause), "{problems}");
+}
+
 #[test]
 #[ignore = "long: waits for a notice"]
 fn a_treasury_whose_clock_is_ahead_pays_and_says_so() {
@@ -249,9 +262,7 @@ fn a_treasury_whose_clock_is_ahead_pays_and_says_so() {
     let mut ahead = company.command("ada", "treasury serve");
     ahead.env("LD_PRELOAD", tests::LIBFAKETIME).env("FAKETIME", "+30h").env("DONT_FAKE_MONOTONIC", "1");
     let _treasury = company.start_on_screen(ahead);
-    eventually("the clock is a notice", || {
-        company.cluster.run("status").out.contains("ahead of the nodes").then_some(())
-    });
+    await_treasury_problem(&company, "ahead of the nodes");
     company.win("mei");
     company.check_paid_except(&[]);
     assert_eq!(newest(&company), saved);
@@ -267,7 +278,5 @@ fn a_store_that_hangs_is_a_notice() {
     company.end_treasury("TERM");
     fs::rename(pipe, company.file("store/log/main/head")).expect("moved");
     let _treasury = company.start_on_screen(company.command("ada", "treasury serve"));
-    eventually("it is a notice", || {
-        company.cluster.run("status").out.contains("has not answered").then_some(())
-    });
+    await_treasury_problem(&company, "has not answered");
 }
