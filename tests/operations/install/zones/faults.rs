@@ -147,7 +147,12 @@ impl Fault {
     pub fn react(self, operator: &Operator) -> Option<Duration> {
         match self {
             Fault::Cut => await_port("b1", false),
-            Fault::OneWayCut | Fault::Slow => return Some(fail_over(operator)),
+            Fault::OneWayCut => return Some(fail_over(operator)),
+            Fault::Slow => {
+                let is_named = || operator.types("hongbao zone list -o json").out.contains("\"slow\"");
+                eventually("b has the symptom", || is_named().then_some(()));
+                return Some(fail_over(operator));
+            }
             Fault::PowerCut => {}
             Fault::ForgottenFailover => {
                 await_port("a1", false);

@@ -44,9 +44,9 @@ pub struct LinkReport {
     /// Time since the answer. Nodes ask once a second.
     pub silent_ms: u64,
     pub round_trip_ms: u64,
-    /// The shortest of the last five round trips; 0 until there are five.
+    /// The median of the last five round trips; 0 until there are five.
     #[serde(default)]
-    pub least_round_trip_ms: u64,
+    pub median_round_trip_ms: u64,
     /// Number of times that the answers have stopped in the last two minutes.
     #[serde(default)]
     pub breaks: usize,

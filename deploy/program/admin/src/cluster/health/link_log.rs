@@ -9,7 +9,7 @@ use crate::api::activity::LinkReport;
 
 /// Time for which a break counts. Nodes ask once a second.
 const BREAKS_KEPT_FOR: Duration = Duration::from_secs(120);
-/// Number of answers that must all be slow, so that one delay makes no link slow.
+/// Number of answers whose median counts. One delay makes no link slow, and one quick answer hides no stalls.
 const ROUND_TRIPS_KEPT: usize = 5;
 /// Pause after which the other zone has stopped calling. One call may take two seconds.
 const CALLS_APART_MAX: Duration = Duration::from_secs(3);
@@ -66,11 +66,13 @@ impl LinkLog {
     pub fn report(&self, now: Duration) -> Option<LinkReport> {
         let in_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let is_full = self.round_trips.len() == ROUND_TRIPS_KEPT;
-        let least = self.round_trips.iter().min().filter(|_| is_full);
+        let mut sorted = Vec::from_iter(self.round_trips.iter().copied());
+        sorted.sort_unstable();
+        let median = sorted.get(ROUND_TRIPS_KEPT / 2).filter(|_| is_full);
         Some(LinkReport {
             silent_ms: in_ms(now.saturating_sub(self.answered_at.or(self.calling_since(now))?)),
             round_trip_ms: self.round_trips.back().copied().map_or(0, in_ms),
-            least_round_trip_ms: least.copied().map_or(0, in_ms),
+            median_round_trip_ms: median.copied().map_or(0, in_ms),
             breaks: self.breaks.iter().filter(|at| now < **at + BREAKS_KEPT_FOR).count(),
             calling_ms: self.calling_since(now).map_or(0, |first| in_ms(now.saturating_sub(first))),
         })
@@ -90,6 +92,19 @@ mod tests {
         (2..=9).for_each(|at| log.note_call(second(at)));
         let report = log.report(second(9)).expect("it calls");
         assert_eq!((report.silent_ms, report.calling_ms), (7_000, 7_000));
+    }
+
+    #[test]
+    fn a_zone_that_stalls_most_of_the_time_has_a_long_round_trip_and_one_delay_does_not() {
+        let median_ms = |round_trips_ms: [u64; ROUND_TRIPS_KEPT]| {
+            let mut log = LinkLog::default();
+            for round_trip_ms in round_trips_ms {
+                log.note_answer(Duration::ZERO, Duration::from_millis(round_trip_ms));
+            }
+            log.report(Duration::from_secs(1)).expect("it answers").median_round_trip_ms
+        };
+        assert_eq!(median_ms([1, 300, 600, 200, 500]), 300);
+        assert_eq!(median_ms([1, 900, 1, 900, 1]), 1);
     }
 
     #[test]

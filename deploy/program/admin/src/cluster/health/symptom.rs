@@ -27,7 +27,7 @@ pub(super) fn find(reports: &[&NodeReport], zone: ZoneId, [one, other]: [ZoneId;
     };
     let is_stalled =
         |zone: ZoneId| reports.iter().any(|report| report.node.zone() == zone && report.store_stalled);
-    let is_slow = |link: &LinkReport| link.is_up() && link.least_round_trip_ms >= SLOW_MS;
+    let is_slow = |link: &LinkReport| link.is_up() && link.median_round_trip_ms >= SLOW_MS;
     let flaps = |link: &LinkReport| link.breaks >= FLAPPING_BREAKS;
 
     let between = [link(one, other)?, link(other, one)?];

@@ -108,7 +108,7 @@ impl Scene {
             let reached = self.reached.get(other)?.min(self.reached.get(name)?);
             let ms = if [name, *other].contains(&self.slow) { 200 } else { 2 };
             let silent_ms = (self.second - reached) * 1_000;
-            let link = json!({ "silent_ms": silent_ms, "round_trip_ms": ms, "least_round_trip_ms": ms });
+            let link = json!({ "silent_ms": silent_ms, "round_trip_ms": ms, "median_round_trip_ms": ms });
             Some((other[..1].to_owned(), link))
         };
         let links: BTreeMap<String, Value> =
