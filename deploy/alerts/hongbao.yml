@@ -271,21 +271,21 @@ groups:
       - alert: ZoneIsHalfAlive
         expr: >
           avg_over_time(max by (of) (hongbao_zone_half_alive)[2m:15s]) > 0.5
-          unless on () max(hongbao_failed_over) == 1
+          unless on (of) hongbao_failed_over == 1
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: 'Zone {{ $labels.of }} takes users and serves them badly; `hongbao zone failover {{ $labels.of }} --force` takes it out'
+          summary: 'Zone {{ $labels.of }} takes users and serves them badly; `hongbao zone list` names the command that helps'
           runbook: docs/operating/zones.md#take-a-half-alive-zone-out
 
       - alert: FailoverIsForgotten
         expr: >
-          max(hongbao_failed_over == 1 and hongbao_serving == 1)
-          unless max(hongbao_zone_half_alive) == 1
+          max by (of) (hongbao_failed_over == 1 and ignoring (of) hongbao_serving == 1)
+          unless on (of) hongbao_zone_half_alive == 1
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: A zone that could serve is still failed over; `hongbao zone list` names it and the command
+          summary: 'Zone {{ $labels.of }} could serve, and is still failed over; `hongbao zone restore {{ $labels.of }}` ends that'
           runbook: docs/operating/zones.md#restore-it
 
       # Every control node calls each port. A node may not reach its own public address, so all must agree.

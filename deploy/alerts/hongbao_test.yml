@@ -290,7 +290,7 @@ tests:
     input_series:
       - { series: 'hongbao_zone_half_alive{of="b",symptom="slow"}', values: '1x36 0 1x3' }
       - { series: 'hongbao_zone_half_alive{of="b",symptom="flapping"}', values: '0x40' }
-      - { series: 'hongbao_failed_over{instance="b1"}', values: '0x40' }
+      - { series: 'hongbao_failed_over{of="b",instance="b1"}', values: '0x40' }
       - { series: 'hongbao_site_failing{address="x",socket="2",instance="a1"}', values: '1x40' }
       - { series: 'hongbao_site_failing{address="x",socket="2",instance="c1"}', values: '1x40' }
       - { series: 'hongbao_site_unchecked{instance="a1"}', values: '1x40' }
@@ -308,7 +308,7 @@ tests:
     interval: 15s
     input_series:
       - { series: 'hongbao_zone_half_alive{of="b",symptom="slow"}', values: '1x160' }
-      - { series: 'hongbao_failed_over{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_failed_over{of="b",instance="b1"}', values: '1x160' }
       - { series: 'hongbao_serving{instance="b1"}', values: '1x160' }
       - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '0x160' }
       - { series: 'hongbao_user_ports_closed{reason="failed_over",instance="b1"}', values: '1x160' }
@@ -321,11 +321,25 @@ tests:
         eval_time: 40m
         exp_samples: []
 
+  - name: a forgotten failover and another zone that flaps do not hide each other
+    interval: 15s
+    input_series:
+      - { series: 'hongbao_zone_half_alive{of="a",symptom="flapping"}', values: '1x160' }
+      - { series: 'hongbao_failed_over{of="b",instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_serving{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '0x160' }
+    promql_expr_test:
+      - expr: count by (alertname, of) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="ZoneIsHalfAlive",of="a"}', value: 1 }
+          - { labels: '{alertname="FailoverIsForgotten",of="b"}', value: 1 }
+
   - name: a zone that is well again stays failed over
     interval: 15s
     input_series:
       - { series: 'hongbao_zone_half_alive{of="b",symptom="slow"}', values: '0x160' }
-      - { series: 'hongbao_failed_over{instance="b1"}', values: '1x160' }
+      - { series: 'hongbao_failed_over{of="b",instance="b1"}', values: '1x160' }
       - { series: 'hongbao_serving{instance="b1"}', values: '1x160' }
       - { series: 'hongbao_notices{code="backup_old",instance="a1"}', values: '0x160' }
     promql_expr_test:

@@ -155,7 +155,7 @@ impl AdminContext {
             self.partitions.all().iter().map(|partition| partition.leases_refused()).sum();
         page.figure("hongbao_serving", "1 if this node serves in all its roles.", u8::from(report.serving));
         let help = "1 while this node's zone is failed over, also while it steps in.";
-        page.figure("hongbao_failed_over", help, u8::from(report.failed_over));
+        page.by("of", "hongbao_failed_over", help, [(report.node.zone(), u8::from(report.failed_over))]);
         let help = "1 while this node's store takes no writes, because its flushes or compactions lag.";
         page.figure("hongbao_store_stalled", help, u8::from(report.store_stalled));
         let started = self.started_at.0 as f64 / 1_000.0;
