@@ -40,8 +40,10 @@ const AVOIDED_FOR_MS = 5000;
 const ADDRESSES_PER_ROUND = 3;
 /** Longest wait for a busy node that may hold a lost ticket. */
 const LOST_WAIT_MAX_MS = 30000;
-/** Limits on the tickets of opened packets: one page of a list, and a week. */
-const KEPT_TICKETS_MAX = 20;
+/** Packets on a page of a list, or in a look. */
+const PAGE_SIZE = 20;
+/** Limits on the tickets of opened packets, which a phone must store. */
+const KEPT_TICKETS_MAX = 1000;
 const KEPT_FOR_MS = 7 * 24 * 3600000;
 const ORDER_WITHIN_MS = 30000;
 /** The window for connecting before a slot. Balancers commonly close a connection after an idle minute. */
@@ -306,17 +308,17 @@ export class Client {
 
   /** @type {Api.Client['packets']} */
   async packets({ after, events } = {}) {
-    const query = [after && `after=${encodeURIComponent(after)}`, events && `events=${events}`].filter(Boolean).join('&');
-    const path = query ? `${LIST}?${query}` : LIST;
+    const path = listPath(after, events);
     const { users } = this;
     // An open that ends while the list is under way may be missing from it.
     const expected = after ? [] : this.keptTickets();
     let list = await this.read(path);
-    const reopened = await this.reopen(missingFrom(list.packets, expected));
+    const reopened = await this.reopen(await this.unlisted(list, expected, events));
     if (reopened.length) {
       list = await this.read(path);
-      // These are on a later page or of a past event, so every list would open them again.
-      this.forgetTickets(({ id }) => missingFrom(list.packets, reopened).some((missing) => missing.id === id));
+      // These are of a past event, so every list would open them again.
+      const past = await this.unlisted(list, reopened, events);
+      this.forgetTickets((one) => past.includes(one));
     }
     this.forgetReleased(list.packets);
     // Once this client has held a ticket, the list may be older than that ticket's open.
@@ -334,9 +336,14 @@ export class Client {
 
   async recover() {
     const expected = this.keptTickets();
-    if (!expected.length) return;
-    const settled = await this.look(expected.map(({ id }) => id));
-    if (missingFrom(settled, expected).length) await this.packets();
+    for (let first = 0; first < expected.length; first += PAGE_SIZE) {
+      const some = expected.slice(first, first + PAGE_SIZE);
+      const settled = await this.look(some.map(({ id }) => id));
+      if (missingFrom(settled, some).length) {
+        await this.packets();
+        return;
+      }
+    }
   }
 
   async connect() {
@@ -429,6 +436,22 @@ export class Client {
   forgetReleased(packets) {
     const isDone = (/** @type {Api.ListedPacket} */ packet) => packet.paid_fen !== undefined || packet.state === 'rejected';
     this.forgetTickets(({ id }) => packets.some((packet) => packet.packet_id === id && isDone(packet)));
+  }
+
+  /**
+   * Returns the tickets whose packets a list lacks. It reads on from the list's first page while some are missing.
+   * @param {Api.PacketList} page
+   * @param {Api.KeptTicket[]} tickets
+   * @param {string | undefined} events
+   */
+  async unlisted(page, tickets, events) {
+    let missing = missingFrom(page.packets, tickets);
+    for (let read = PAGE_SIZE; missing.length && page.more && read < KEPT_TICKETS_MAX; read += PAGE_SIZE) {
+      page = await this.read(listPath(page.packets[page.packets.length - 1].packet_id, events));
+      this.forgetReleased(page.packets);
+      missing = missingFrom(page.packets, missing);
+    }
+    return missing;
   }
 
   /**
@@ -797,6 +820,15 @@ function sortedBy(edges, keyOf) {
  */
 function missingFrom(packets, tickets) {
   return tickets.filter(({ id }) => !packets.some((packet) => packet.packet_id === id));
+}
+
+/**
+ * @param {string | undefined} after
+ * @param {string | undefined} events
+ */
+function listPath(after, events) {
+  const query = [after && `after=${encodeURIComponent(after)}`, events && `events=${events}`].filter(Boolean).join('&');
+  return query ? `${LIST}?${query}` : LIST;
 }
 
 /** @param {Api.Payout} payout */

@@ -9,6 +9,7 @@
 //! cluster's key signed its digest.
 
 mod call;
+mod lists;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ use world::Clock;
 use world::net::{Answer, HttpError, NO_STORE, Net};
 
 use self::call::Call;
+use self::lists::Events;
 use crate::decide::{CallError, RETRY_AFTER, header, host_and_port, read, served};
 use crate::kept::KeptTickets;
 use crate::priority::Class;
@@ -319,8 +321,7 @@ impl<T: Transport> Client<T> {
         session: &mut Session,
         after: Option<PacketId>,
     ) -> Result<PacketList, CallError> {
-        let query = after.map(|packet| format!("?after={packet}")).unwrap_or_default();
-        self.list(session, &format!("/v1/packets{query}"), after.is_none()).await
+        self.list(session, Events::Active, after).await
     }
 
     /// Does the same for the active event and the past ones. It is not available over links.
@@ -329,60 +330,7 @@ impl<T: Transport> Client<T> {
         session: &mut Session,
         after: Option<PacketId>,
     ) -> Result<PacketList, CallError> {
-        let last = after.map(|packet| packet.to_string()).unwrap_or_default();
-        self.list(session, &format!("/v1/packets?events=all&after={last}"), after.is_none()).await
-    }
-
-    async fn list(
-        &mut self,
-        session: &mut Session,
-        path: &str,
-        is_first: bool,
-    ) -> Result<PacketList, CallError> {
-        let mut list: PacketList = self.call(session, Call::to(path), read).await?;
-        if is_first {
-            let reopened = self.reopen(session, &list.packets).await;
-            if !reopened.is_empty() {
-                list = self.call(session, Call::to(path), read).await?;
-            }
-            for (packet, _) in session.kept.missing(&list.packets) {
-                // It is on a later page or of a past event, so every list would open it again.
-                if reopened.contains(&packet) {
-                    session.kept.forget(packet);
-                }
-            }
-        }
-        session.kept.hear(&list.packets);
-        Ok(list)
-    }
-
-    /// Checks the kept tickets, and opens again what a restore has lost. Without any, it sends nothing. Call it now and
-    /// then outside slots. It is not available over links.
-    pub async fn recover(&mut self, session: &mut Session) -> Result<(), CallError> {
-        session.kept.expire(self.event.as_deref(), self.clock.now());
-        if session.kept.is_empty() {
-            return Ok(());
-        }
-        let settled = self.look(session, &session.kept.packets()).await?;
-        if !session.kept.missing(&settled).is_empty() {
-            self.packets(session, None).await?;
-        }
-        Ok(())
-    }
-
-    /// Opens the kept packets that a list lacks, and returns those that are opened now.
-    async fn reopen(&mut self, session: &mut Session, listed: &[ListedPacket]) -> Vec<PacketId> {
-        session.kept.expire(self.event.as_deref(), self.clock.now());
-        let mut reopened = Vec::new();
-        for (packet, ticket) in session.kept.missing(listed) {
-            match self.open(session, &ticket, Duration::ZERO).await {
-                Ok(_) => reopened.push(packet),
-                Err(CallError::Refused(refusal)) if !refusal.needs_login() => session.kept.forget(packet),
-                // The next list tries again.
-                Err(_) => break,
-            }
-        }
-        reopened
+        self.list(session, Events::All, after).await
     }
 
     /// Looks at up to 20 packets of the active event, and returns those that are settled. It costs the cluster far

@@ -13,8 +13,8 @@ use world::UnixMs;
 
 use crate::wire::{ListedPacket, read_ticket, write_ticket};
 
-/// One page of a list, so that the first page shows them all.
-const KEPT_MAX: usize = 20;
+/// Tickets that a phone must be able to store.
+pub(crate) const KEPT_MAX: usize = 1_000;
 const KEPT_FOR_MS: u64 = 7 * 24 * 3_600_000;
 
 /// One user's kept tickets, oldest first. An app stores them with the session, so that they outlive a restart.
@@ -67,7 +67,7 @@ impl KeptTickets {
         });
     }
 
-    /// Returns the kept packets that the first page of a list lacks.
+    /// Returns the kept packets that are not among the listed ones.
     pub(crate) fn missing(&self, listed: &[ListedPacket]) -> Vec<(PacketId, Sealed)> {
         let is_missing = |kept: &&Kept| listed.iter().all(|listed| listed.packet != kept.packet);
         self.0.iter().filter(is_missing).map(|kept| (kept.packet, kept.ticket)).collect()
@@ -84,16 +84,16 @@ mod tests {
     fn only_the_newest_tickets_of_the_active_event_are_kept_and_for_a_week() {
         let packet = |serial: u64| format!("0a1b2c3d-12-{serial:012x}").parse::<PacketId>().expect("an id");
         let mut kept = KeptTickets::default();
-        for serial in 0..25 {
-            kept.keep(packet(serial), &[0; SEALED_LEN], (serial < 24).then_some("gala"), UnixMs(serial));
+        for serial in 0..1_005 {
+            kept.keep(packet(serial), &[0; SEALED_LEN], (serial < 1_004).then_some("gala"), UnixMs(serial));
         }
         let stored = serde_json::to_string(&kept).expect("plain data");
         let mut kept: KeptTickets = serde_json::from_str(&stored).expect("what was stored");
         for (active, now_ms, oldest) in
-            [(None, 0, 5), (Some("gala"), KEPT_FOR_MS + 9, 10), (Some("next"), 0, 24)]
+            [(None, 0, 5), (Some("gala"), KEPT_FOR_MS + 9, 10), (Some("next"), 0, 1_004)]
         {
             kept.expire(active, UnixMs(now_ms));
-            assert_eq!(kept.packets(), (oldest..25).map(packet).collect::<Vec<_>>());
+            assert_eq!(kept.packets(), (oldest..1_005).map(packet).collect::<Vec<_>>());
         }
     }
 }

@@ -58,24 +58,29 @@ class Cluster {
   }
 
   async request({ url, body, timeoutMs, connection, abandoned }) {
-    const [, node, word, ids] = url.match(/^(\w+)\/v1\/(\w+)(?:\?ids=(.*))?$/);
+    const [, node, word, ids, after] = url.match(/^(\w+)\/v1\/(\w+)(?:\?ids=(.*)|\?after=(.*))?$/);
     const call = ids === undefined ? word : ids ? 'look' : 'probe';
     this.asked.push(`${node}:${call}`);
     const weight = Number(call === 'shake');
     this.shakesUnderWay += weight;
     assert.ok(this.shakesUnderWay <= 1, 'two shakes are under way');
     const fault = this.faults[`${node}#${connection}`] || this.faults[call] || this.faults[node];
-    const answer = await Promise.race([this.answer(node, call, JSON.parse(body ?? '{}'), fault, timeoutMs), abandoned]);
+    const answer = await Promise.race([this.answer(node, call, { after, ...JSON.parse(body ?? '{}') }, fault, timeoutMs), abandoned]);
     this.shakesUnderWay -= weight;
     return answer ? { status: answer.error ? 503 : 200, headers: { 'hongbao-level': this.level }, body: JSON.stringify(answer) } : null;
   }
 
-  async answer(node, call, { ticket }, fault, timeoutMs) {
+  async answer(node, call, { ticket, after }, fault, timeoutMs) {
     await this.sleep(fault === 'silent' ? timeoutMs : ROUND_TRIP_MS + this.lineMs);
     if (['silent', 'refusing'].includes(fault)) return null;
     if (fault) return { error: { code: fault, retryable: ['overloaded', 'unavailable'].includes(fault) } };
     if (call === 'event') return this.event;
     if (call === 'shake') return { outcome: 'packet', ticket: `T${++this.issued}` };
+    if (call === 'packets') {
+      const newestFirst = [...this.books.values()].reverse();
+      const rest = newestFirst.slice(newestFirst.findIndex(({ packet_id }) => packet_id === after) + 1);
+      return { packets: rest.slice(0, 20), more: rest.length > 20 };
+    }
     if (call !== 'open') return { packets: [...this.books.values()], more: false };
     // Zone a is the last to hear of the new leader.
     if (this.now < this.electedAt) await this.sleep(this.electedAt - this.now + (node === 'a' ? 2 * ROUND_TRIP_MS : 0));
@@ -282,13 +287,25 @@ for (const [code, keptCount] of [['unavailable', 1], ['token_expired', 1], ['exp
   });
 }
 
-test('tickets are kept for the newest 20 packets of the active event, and for a week', async () => {
+test('of a user with several pages of packets, exactly the lost ones are opened again', async () => {
+  const cluster = new Cluster();
+  const client = await cluster.start();
+  for (let packets = 0; packets < 45; packets++) await cluster.win(client);
+  await cluster.run(client.recover());
+  assert.equal(cluster.takeAsked(), 'a:look a:look a:look');
+  cluster.books.delete('T2');
+  await cluster.run(client.recover());
+  assert.equal(cluster.takeAsked(), 'a:look a:packets a:packets a:packets a:open a:packets');
+  assert.deepEqual([cluster.books.size, client.state.opened.length], [45, 45]);
+});
+
+test('tickets are kept for the active event, and for a week', async () => {
   for (const change of [(cluster) => (cluster.now += 7 * 24 * 3600000), (cluster) => (cluster.event.id = 'next')]) {
     const cluster = new Cluster();
     const saved = {};
     const first = await cluster.start(saved);
-    for (let packets = 0; packets < 21; packets++) await cluster.win(first);
-    assert.deepEqual([saved.opened.length, saved.opened[0].ticket], [20, 'T2']);
+    await cluster.win(first);
+    assert.equal(saved.opened.length, 1);
     change(cluster);
     await cluster.run((await cluster.start(saved)).recover());
     assert.deepEqual([saved.opened, cluster.takeAsked()], [[], '']);
