@@ -12,6 +12,7 @@ mod lifecycle;
 mod next_event;
 mod overlapping;
 mod plan;
+mod races;
 mod run_page;
 mod sponsor_stop;
 mod verbs;

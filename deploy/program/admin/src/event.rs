@@ -12,18 +12,20 @@ use std::path::Path;
 
 use access::records;
 use futures_util::future::BoxFuture;
-use ticket::control::EventRecord;
+use ticket::control::{EventRecord, EventState};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::manifest::{Manifest, load_signed};
 use ticket::sign::VerifyingKey;
 use world::UnixMs;
 use world::disk::Disk;
+use world::poll::Poll;
 
 use crate::api::{EventOutcome, EventReport, EventRequest, Step};
 use crate::clients;
 use crate::connection::{Connected, operation_name};
 use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::retry::CONTENDED_FOR_MAX;
 
 /// Reads the active event, and the event time of the node that answered. `NotFound` when there is none.
 pub async fn active(connected: &Connected) -> Result<(EventRecord, UnixMs)> {
@@ -76,10 +78,73 @@ pub fn change(connected: &Connected, request: EventRequest) -> BoxFuture<'_, Res
     })
 }
 
+/// Resumes the event that the caller has `seen`, also if another command changes something else first. `Refused`
+/// if it may have been paused or closed anew.
+pub async fn resume(
+    connected: &Connected,
+    seen: &EventRecord,
+    request: &EventRequest,
+) -> Result<EventOutcome> {
+    let mut seen = seen.clone();
+    let mut poll = Poll::within(CONTENDED_FOR_MAX);
+    loop {
+        match change(connected, EventRequest { version: seen.steering.version, ..request.clone() }).await {
+            Err(error) if error.reason() == Some(&Reason::Contended) && poll.again().await => {}
+            outcome => return outcome,
+        }
+        let (current, _) = active(connected).await?;
+        if may_be_stopped_anew(Stop::of(&seen), Stop::of(&current)) {
+            let message = "the event may have been paused or closed anew meanwhile, so it was not resumed: see \
+                           `hongbao rules history`";
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        seen = current;
+    }
+}
+
+/// What a version of an event says about its pause or its close.
+#[derive(Clone, Copy)]
+struct Stop {
+    version: u64,
+    state: EventState,
+    resumes_ms: Option<UnixMs>,
+}
+
+impl Stop {
+    fn of(event: &EventRecord) -> Stop {
+        Stop { version: event.steering.version, state: event.state, resumes_ms: event.steering.resumes_ms }
+    }
+}
+
+fn may_be_stopped_anew(seen: Stop, current: Stop) -> bool {
+    let looks_same = seen.state == current.state && seen.resumes_ms == current.resumes_ms;
+    // A pause has no date, so two changes may have been a resume and a new pause.
+    let is_next = current.version <= seen.version.saturating_add(1);
+    current.state != EventState::Open && !(looks_same && is_next)
+}
+
 /// Reads a manifest and the digest of its file. `Unverified` if `signer` did not sign it.
 pub fn load_manifest(disk: &dyn Disk, path: &Path, signer: &VerifyingKey) -> Result<(Manifest, Digest)> {
     let doing = || format!("reading {}", path.display());
     let manifest: Manifest = load_signed(disk, path, signer).context(ErrorKind::Unverified, doing())?;
     let digest = Digest::of(&disk.read(path).context(ErrorKind::Unverified, doing())?);
     Ok((manifest, digest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resume_goes_on_only_if_the_pause_is_the_one_that_it_has_seen() {
+        let paused = Stop { version: 4, state: EventState::Paused, resumes_ms: Some(UnixMs(9)) };
+        let next = Stop { version: 5, ..paused };
+        assert!(!may_be_stopped_anew(paused, next));
+        assert!(!may_be_stopped_anew(paused, Stop { version: 9, state: EventState::Open, ..next }));
+
+        assert!(may_be_stopped_anew(paused, Stop { resumes_ms: None, ..next }));
+        assert!(may_be_stopped_anew(paused, Stop { state: EventState::Closed, ..next }));
+        assert!(may_be_stopped_anew(paused, Stop { version: 6, ..next }));
+        assert!(may_be_stopped_anew(Stop { state: EventState::Open, ..paused }, next));
+    }
 }

@@ -9,7 +9,7 @@ use world::poll::Poll;
 use crate::error::{Reason, Result};
 
 /// Time after which a step that keeps losing gives up.
-const CONTENDED_FOR_MAX: Duration = Duration::from_secs(10);
+pub const CONTENDED_FOR_MAX: Duration = Duration::from_secs(10);
 
 /// Takes a step, and again while another writer overtakes it. The step must read anew what it relies on.
 pub async fn rereading<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Result<T> {

@@ -153,7 +153,7 @@ pub(crate) fn in_ms(length: Duration) -> u64 {
     u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Runs `pause`, `resume` or `close`. Exits with 3 if no event is active, 4 if it was changed meanwhile, and
+/// Runs `pause`, `resume` or `close`. Exits with 3 if no event is active, 4 if it lacks the expected version, and
 /// 7 if the caller means another event or the step is not possible.
 pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let connected = change.target.connect()?;
@@ -179,7 +179,10 @@ pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     }
     change.consent.check(&event.event, built, async { Ok(trial().await?.1) }).await?;
     let has_ttl = matches!(request.step, Step::Pause { ttl_ms: Some(_) });
-    let outcome = admin::event::change(&connected, request).await?;
+    let outcome = match (&request.step, change.because.expect_version) {
+        (Step::Resume, None) => admin::event::resume(&connected, &event, &request).await?,
+        _ => admin::event::change(&connected, request).await?,
+    };
     if has_ttl && !outcome.changed {
         eprintln!("hongbao: --ttl changes nothing: the event is already paused for at least that long");
     }

@@ -219,8 +219,8 @@ fn rule(text: &str) -> Result<(String, String), String> {
 }
 
 /// Applies a step to the active event, after showing its effect and asking for confirmation. Exits with 2 for
-/// invalid input or without a terminal to ask on, 3 if no event is active, 4 if the event was changed
-/// meanwhile, and 7 if the step is not possible now.
+/// invalid input or without a terminal to ask on, 3 if no event is active, 4 if the event lacks the
+/// expected version, and 7 if the step is not possible now.
 pub async fn steer(
     steering: &Steering,
     step: impl FnOnce(&EventRecord) -> Result<Step>,
