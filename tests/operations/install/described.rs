@@ -156,6 +156,7 @@ fn a_treasury_elsewhere_needs_a_store_that_it_can_reach() {
     let kubernetes = "--image hongbao:trial --kubernetes-zones east,west,north";
     for (options, fix) in [
         (format!("{NODES} --treasury vault"), "add --backup with a bucket, or a folder"),
+        (format!("{NODES} --treasury vault --backup gala/store"), "a folder outside --dir"),
         (kubernetes.to_owned(), "add --backup s3://"),
         (format!("{kubernetes} --backup store"), "add --backup s3://"),
     ] {

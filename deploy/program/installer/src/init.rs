@@ -82,15 +82,22 @@ impl Description {
         self.backup.0.url != DEFAULT_STORE
     }
 
+    /// Returns true if the store lies outside the cluster's directory `dir`.
+    fn has_store_elsewhere(&self, dir: &Path) -> bool {
+        let Ok(Location::Directory(store)) = self.backup.0.location() else { return true };
+        let whole = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        !whole(&dir.join(store)).starts_with(whole(dir))
+    }
+
     /// Refuses a store that the treasury could not reach.
-    fn check_store(&self) -> Result<()> {
+    fn check_store(&self, dir: &Path) -> Result<()> {
         let Some(install) = &self.shape.install else { return Ok(()) };
         let fix = if install.kubernetes.is_some()
             && !matches!(self.backup.0.location(), Ok(Location::Bucket { .. }))
         {
             "on Kubernetes, the treasury needs a bucket as its backup store: add --backup s3://BUCKET/PREFIX and --endpoint"
-        } else if !install.treasury.is_empty() && !self.names_store() {
-            "the treasury's machine must reach the backup store: add --backup with a bucket, or a folder that both machines share"
+        } else if !install.treasury.is_empty() && !self.has_store_elsewhere(dir) {
+            "the treasury's machine must reach the backup store: add --backup with a bucket, or a folder outside --dir that both machines share"
         } else {
             return Ok(());
         };
@@ -99,7 +106,7 @@ impl Description {
 
     /// Returns the cluster that [`Description::create`] would describe. It writes nothing, and calls no store.
     pub fn try_create(mut self, dir: &Path) -> Result<Cluster> {
-        self.check_store()?;
+        self.check_store(dir)?;
         self.check_treasury_office()?;
         self.place_payers();
         self.invite()?;
@@ -119,7 +126,7 @@ impl Description {
     }
 
     pub async fn create(mut self, dir: &Path) -> Result<Created> {
-        self.check_store()?;
+        self.check_store(dir)?;
         self.check_treasury_office()?;
         self.place_payers();
         let codes = self.invite()?;
@@ -129,7 +136,7 @@ impl Description {
             ClusterDir::try_create(dir, name, self.shape.clone(), self.treasurers, self.payout.clone())?;
         self.check_site(&cluster)?;
         // Only with a store elsewhere, which has these keys too: otherwise the loss of the identity would lose the money.
-        let identity = if self.names_store() { shell::identity::wrap_own_keys()? } else { None };
+        let identity = if self.has_store_elsewhere(dir) { shell::identity::wrap_own_keys()? } else { None };
         let made = ClusterDir::create(
             dir,
             name,
