@@ -36,7 +36,9 @@ fn check(found: &[String], beginnings: &[&str]) {
 /// Checks that people see the event's name, whether the cluster or the directory has to tell it.
 fn check_names(cluster: &DevCluster, build: &Path) {
     let title = r#"gala "A trial""#;
-    cluster.run("doctor").says(0, &[title]);
+    for line in ["doctor", "doctor --event gala", "deploy status --event gala"] {
+        cluster.run(line).says(0, &[title]);
+    }
     cluster.run("audit search trial").says(0, &[title]);
     cluster.run("audit search activate -o json").says(0, &["none -> gala, with"]);
     cluster.run("sponsor stop 999 --yes").says(3, &[title]);

@@ -100,7 +100,7 @@ impl Place {
             Some(dir) => dir.clone(),
             None => {
                 let offline = Connected::without_token(self.target.cluster()?, Arc::new(TcpNet));
-                block_on(self.fetch(&offline, async |_| None))?
+                block_on(fetch(&offline, self.id()?, async |_| None))?
             }
         };
         self.event.check(&BuildDir::load(Arc::new(RealDisk), &dir)?.manifest.event)?;
@@ -109,29 +109,57 @@ impl Place {
 
     fn open_with(&self, open: fn(&Connected, &Path) -> Result<BuildDir>) -> Result<(Connected, BuildDir)> {
         let connected = self.target.connect()?;
-        let current = async |build| event::of_build(&connected, build).await.ok()?.0;
-        let dir = self.build.clone().map_or_else(|| block_on(self.fetch(&connected, current)), Ok)?;
+        let dir = self.build.clone().map_or_else(|| block_on(fetch_event(&connected, self.id()?)), Ok)?;
         let build = open(&connected, &dir)?;
         self.event.check(&build.manifest.event)?;
         Ok((connected, build))
     }
 
-    /// Fetches the named event's plan from the backup store: that of its `current` record, or else as last logged.
-    async fn fetch(
-        &self,
-        connected: &Connected,
-        current: impl AsyncFn(BuildId) -> Option<EventRecord>,
-    ) -> Result<PathBuf> {
-        let id =
-            self.event.0.as_deref().context(ErrorKind::Invalid, "name the event with --event or --build")?;
-        let store = connected.store()?;
-        let (build, logged) = BuildDir::find_event(&store, id).await?;
-        let event = current(build).await.or(logged);
-        let lacking =
-            format!("the backup store lacks the plan of event {id}: name its directory with --build");
-        let found = BuildDir::fetch_in_force(&store, build, event.as_ref()).await?;
-        let dir = found.context(ErrorKind::NotFound, lacking)?.path;
-        hint::name_event(id, &dir);
-        Ok(dir)
+    fn id(&self) -> Result<&str> {
+        self.event.0.as_deref().context(ErrorKind::Invalid, "name the event with --event or --build")
+    }
+}
+
+/// Fetches the plan that is in force for an event from the backup store, and returns its directory.
+pub async fn fetch_event(connected: &Connected, id: &str) -> Result<PathBuf> {
+    fetch(connected, id, async |build| event::of_build(connected, build).await.ok()?.0).await
+}
+
+/// Fetches the plan of an event's `current` record, or else the one that was last logged.
+async fn fetch(
+    connected: &Connected,
+    id: &str,
+    current: impl AsyncFn(BuildId) -> Option<EventRecord>,
+) -> Result<PathBuf> {
+    let store = connected.store()?;
+    let (build, logged) = BuildDir::find_event(&store, id).await?;
+    let event = current(build).await.or(logged);
+    let lacking = format!("the backup store lacks the plan of event {id}: name its directory with --build");
+    let found = BuildDir::fetch_in_force(&store, build, event.as_ref()).await?;
+    let dir = found.context(ErrorKind::NotFound, lacking)?.path;
+    hint::name_event(id, &dir);
+    Ok(dir)
+}
+
+/// The options of a command that is about the active event, unless the caller names another.
+#[derive(Debug, Args)]
+pub struct OtherEvent {
+    /// Build directory [default: the active event's build]
+    #[arg(long)]
+    build: Option<PathBuf>,
+    /// Id of an event whose build is fetched from the backup store, instead of --build
+    #[arg(long, value_name = "ID", conflicts_with = "build")]
+    event: Option<String>,
+}
+
+impl OtherEvent {
+    /// Loads the named build. It is the newest edition if the cluster answers.
+    pub async fn load(&self, connected: &Connected) -> Result<Option<BuildDir>> {
+        let dir = match (&self.build, &self.event) {
+            (Some(dir), _) => dir.clone(),
+            (None, Some(id)) => fetch_event(connected, id).await?,
+            (None, None) => return Ok(None),
+        };
+        newest(connected, &dir).or_else(|_| BuildDir::load(Arc::new(RealDisk), &dir)).map(Some)
     }
 }

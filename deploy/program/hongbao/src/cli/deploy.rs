@@ -4,8 +4,6 @@
 //! and repeating the command later brings the zone up to date.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{Accept, EventOutcome, Step};
@@ -17,9 +15,9 @@ use admin::text::event_title;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use shell::instant;
-use shell::options::{Target, Why, announce, newest};
+use shell::options::{Target, Why, announce};
 use shell::output::{Format, print, table};
-use shell::place::Place;
+use shell::place::{OtherEvent, Place};
 use shell::progress::{self, for_each_node};
 use ticket::id::FileNo;
 use ticket::manifest::{Manifest, Roster};
@@ -27,7 +25,6 @@ use ticket::money::yuan;
 use treasurer::build::BuildDir;
 use treasurer::lifecycle::launch::Timing;
 use treasurer::money::Money;
-use world::disk::RealDisk;
 use world::subject::PersonRole;
 use world::text::grouped;
 use world::{NodeId, ZoneId};
@@ -103,9 +100,8 @@ pub enum DeployCommand {
     Status {
         #[command(flatten)]
         target: Target,
-        /// Build directory [default: the active event's build]
-        #[arg(long)]
-        build: Option<PathBuf>,
+        #[command(flatten)]
+        event: OtherEvent,
     },
 }
 
@@ -171,13 +167,11 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
         DeployCommand::Close { change, grace } => {
             event::run(change, Step::Close { grace_ms: grace.map(in_ms) }, format).await
         }
-        DeployCommand::Status { target, build } => {
+        DeployCommand::Status { target, event } => {
             let connected = target.connect()?;
-            let roster = match build {
+            let roster = match event.load(&connected).await? {
                 // Nodes report their files also without a quorum.
-                Some(dir) => {
-                    newest(&connected, &dir).or_else(|_| BuildDir::load(Arc::new(RealDisk), &dir))?.roster
-                }
+                Some(build) => build.roster,
                 None => {
                     let (event, _) = admin::event::active(&connected).await?;
                     connected.get(&format!("/v1/builds/{}/roster", event.edition())).await?

@@ -2,42 +2,31 @@
 //!
 //! Not here: the checks (`admin::doctor`). `status` shows the current state of the nodes.
 
-use std::path::PathBuf;
-use std::sync::Arc;
-
 use admin::connection::Connected;
 use admin::doctor::{self, Caller, Checks, Line, Verdict};
 use admin::error::Result;
 use clap::Args;
 use serde_json::json;
 use shell::hint;
-use shell::options::{Target, newest};
+use shell::options::Target;
 use shell::output::{Format, columns, print};
-use treasurer::build::BuildDir;
+use shell::place::OtherEvent;
 use world::Clock;
 use world::clock::SystemClock;
-use world::disk::RealDisk;
 use world::text::printable;
 
 #[derive(Debug, Args)]
 pub(super) struct Doctor {
     #[command(flatten)]
     target: Target,
-    /// Build directory [default: the active event's build]
-    #[arg(long)]
-    build: Option<PathBuf>,
+    #[command(flatten)]
+    event: OtherEvent,
 }
 
 /// Runs `doctor`. Exits with 10 if a check fails, and with 0 if there are only warnings.
-pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Result<()> {
+pub(super) async fn run(Doctor { target, event }: Doctor, format: Format) -> Result<()> {
     let connected = target.connect()?;
-    let mut build = build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
-    // The checks report a cluster that does not answer.
-    if let Some(named) = &build
-        && let Ok(in_force) = newest(&connected, &named.path)
-    {
-        build = Some(in_force);
-    }
+    let build = event.load(&connected).await?;
     let caller = caller(&target, &connected)?;
     let checks = doctor::examine(&connected, &caller, build.map(|build| build.roster)).await;
     print_skipped(&checks);

@@ -93,7 +93,7 @@ pub(super) fn build_named(named: &Path) -> Result<BuildId> {
 }
 
 /// Returns the newest build that has this id, or whose event has it. Otherwise it is taken for a name.
-async fn find(connected: &Connected, id: Option<&str>) -> Result<BuildId> {
+pub(super) async fn find(connected: &Connected, id: Option<&str>) -> Result<BuildId> {
     let EventList { events, .. } = connected.get("/v1/events").await?;
     let Some(id) = id else { return Ok(events.first().context(ErrorKind::NotFound, NO_EVENT)?.build) };
     let has_id = |it: &EventSummary| it.event.as_deref() == Some(id) || it.build.to_string() == id;

@@ -28,7 +28,7 @@ use world::NodeId;
 
 use super::dry_run::Marked;
 use super::event::warn_of_silent;
-use super::events::build_named;
+use super::events::{build_named, find};
 
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
@@ -50,13 +50,17 @@ pub struct Keys {
     /// Build directory or build id of a past event [default: the active event's build]
     #[arg(long)]
     build: Option<PathBuf>,
+    /// Id of a past event, instead of --build
+    #[arg(long, value_name = "ID", conflicts_with = "build")]
+    event: Option<String>,
 }
 
 impl Keys {
-    fn build(&self, report: &EventReport) -> Result<BuildId> {
-        match &self.build {
-            Some(named) => build_named(named),
-            None => Ok(report.active()?.build),
+    async fn build(&self, connected: &Connected, report: &EventReport) -> Result<BuildId> {
+        match (&self.build, &self.event) {
+            (Some(named), _) => build_named(named),
+            (None, Some(id)) => find(connected, Some(id)).await,
+            (None, None) => Ok(report.active()?.build),
         }
     }
 }
@@ -98,7 +102,7 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
     match command {
         KeyCommand::List(keys) => {
             let connected = keys.target.connect()?;
-            let build = keys.build(&connected.event().await?)?;
+            let build = keys.build(&connected, &connected.event().await?).await?;
             let report: KeysReport = connected.get(&format!("/v1/builds/{build}/keys")).await?;
             show(&connected, &report, format).await
         }
@@ -110,7 +114,7 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
 async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()> {
     let connected = operation.of.target.connect()?;
     let event = connected.event().await?;
-    let build = operation.of.build(&event)?;
+    let build = operation.of.build(&connected, &event).await?;
     let mut keys = BTreeSet::new();
     let mut nodes = BTreeSet::new();
     for leaked in operation.keys {

@@ -42,6 +42,9 @@ pub(in crate::cli) struct Add {
     /// Build directory whose keys the node gets, as by `deploy keys`; repeat for each build
     #[arg(long = "build", value_name = "DIR")]
     builds: Vec<PathBuf>,
+    /// Id of an event whose keys the node gets, from the backup store; repeat for each event
+    #[arg(long = "event", value_name = "ID")]
+    events: Vec<String>,
     /// First of six consecutive ports [default: the ports of the zone's voter, or on a host that has nodes, 10
     /// above the last of them]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
@@ -86,7 +89,7 @@ fn newcomer(text: &str) -> Result<Newcomer, String> {
 }
 
 impl Add {
-    pub(super) async fn run(self, format: Format) -> Result<()> {
+    pub(super) async fn run(mut self, format: Format) -> Result<()> {
         let (dir, connected) = self.change.open()?;
         let cluster = &connected.cluster;
         let is_dev = dev::nodes::runs_in(&dir);
@@ -97,6 +100,9 @@ impl Add {
         let text = if is_new { Some(self.edited(&read_file(&dir)?, cluster, &node)?) } else { None };
         let text = self.with_address(text, &dir, &node)?;
         let node = Node { data_dir: dir.path().join(&node.data_dir), ..node };
+        for id in &self.events {
+            self.builds.push(shell::place::fetch_event(&connected, id).await?);
+        }
         let load = |path: &PathBuf| shell::options::newest(&connected, path);
         let builds = self.builds.iter().map(load).collect::<Result<Vec<BuildDir>>>()?;
         for build in &builds {
