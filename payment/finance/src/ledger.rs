@@ -21,8 +21,8 @@ use payment::cash::{Fact, Returns};
 use payment::ledger::{AccountKind, Ledger};
 use payment::payout::store::{self, Purses};
 use payment::payout::sums::Sums;
-use payment::refund;
 use payment::row::RowState;
+use payment::{refund, restored};
 use serde::Serialize;
 use sheet::error::WriteError;
 use sheet::table::FileKind;
@@ -126,6 +126,13 @@ impl Draft {
         self.file.publish(&self.balances)?;
         Ok(self.exported)
     }
+}
+
+/// Returns false while a restored cluster has not caught up, because its past months may still change. A caller who
+/// cannot read that record closes them.
+pub async fn may_close_months(source: &Source) -> bool {
+    let restored = restored::read(&*source.kv, source.manifest.build).await.unwrap_or_default();
+    !restored.is_some_and(|restored| restored.is_behind())
 }
 
 /// Writes the ledger: with `detail` a transaction for each packet and payment, else sums by batch and day. It adds the

@@ -186,7 +186,6 @@ async fn check_lists(
     file: &Cluster,
     nodes: &[Node],
 ) -> Vec<NodeId> {
-    // A node of an earlier version has no list, and is judged by the file that it started with.
     let views = answered(connected.ask_all::<NodesReport>(nodes, NODES_PATH, REPORT_WITHIN).await);
     let named = file.nodes.iter().map(|node| node.id).collect();
     if !views.is_empty() {

@@ -9,7 +9,8 @@
 //! Copies of a directory diverge, and none shows that it is the newest. So the store keeps every version of a note, and
 //! its readers merge them. A catch-up then finds the gaps that a missing copy leaves (`money::catch_up`).
 //!
-//! Invariants: only this module knows where a directory kept its log, and nothing writes there. An import only adds, so
+//! Invariants: only this module reads the log that a directory has kept, and nothing writes there. (The planner links it
+//! unread into an amended directory, which may outlive the first.) An import only adds, so
 //! it can be repeated, with the directories in any order. After an import into a restored cluster, no step
 //! begins before a catch-up.
 

@@ -5,7 +5,6 @@ use std::path::Path;
 use admin::error::Result;
 use finance::ledger::{self, ClosedMonths, Exported, LedgerKind};
 use finance::source::Source;
-use payment::restored;
 use shell::output::{Format, print, table};
 use ticket::money::yuan;
 use treasurer::build::BuildDir;
@@ -28,9 +27,7 @@ pub(crate) async fn write_ledger(
     let mut closed = ClosedMonths::default();
     issued::read_all(build, CLOSED_MONTHS)?.into_iter().for_each(|months| closed.merge(months));
     let draft = ledger::draft(source, &mut closed, out, kind, detail).await.map_err(failure)?;
-    // A restored cluster closes no month until it has caught up. A caller who cannot read that record closes them.
-    let restored = restored::read(&*source.kv, source.manifest.build).await.unwrap_or_default();
-    if !restored.is_some_and(|restored| restored.is_behind()) {
+    if ledger::may_close_months(source).await {
         issued::write(build, CLOSED_MONTHS, &closed, "the next ledger may change a past month").await?;
     }
     draft.publish().map_err(failure)
