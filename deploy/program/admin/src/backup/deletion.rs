@@ -9,7 +9,7 @@ use payment::records::RecordLog;
 use ticket::id::BuildId;
 
 use super::lanes::LANES_MAX;
-use super::log::DELETED_PREFIX;
+use super::log::{DELETED_PREFIX, ENTRIES};
 use super::store::{BUILD_PREFIX, Store};
 use crate::error::Result;
 
@@ -34,6 +34,24 @@ impl Store {
         for build in self.deleted_builds() {
             if self.site.disk.exists(&self.site.cache.join(build.to_string())) {
                 self.log_of(build).forget();
+            }
+        }
+        self.forget_in_earlier_copies();
+    }
+
+    /// Does the same in the copies of the stores that this one has replaced, which nothing else would ever open.
+    fn forget_in_earlier_copies(&self) {
+        let disk = &self.site.disk;
+        let deleted: Vec<String> = self.deleted_builds().iter().map(BuildId::to_string).collect();
+        let Some(all) = self.all_copies.as_ref().filter(|_| !deleted.is_empty()) else { return };
+        let copies = disk.list(all).unwrap_or_default().into_iter().map(|name| all.join(name));
+        let earlier = copies.filter(|copy| *copy != self.site.cache);
+        for folder in earlier.flat_map(|copy| [copy.join(ENTRIES), copy]) {
+            for name in disk.list(&folder).unwrap_or_default() {
+                if deleted.iter().any(|build| name.starts_with(build)) {
+                    // The next refresh tries again.
+                    let _ = disk.remove_dir_all(&folder.join(name));
+                }
             }
         }
     }

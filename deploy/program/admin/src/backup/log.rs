@@ -45,6 +45,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const AGAIN_AFTER: Duration = Duration::from_millis(300);
 /// The beginning of the catalogue's notes that name the builds which are deleted from the store.
 pub(super) const DELETED_PREFIX: &str = "deleted/";
+/// The folder of a machine's copy that has each log's entries as the store has them.
+pub(super) const ENTRIES: &str = "entries";
 
 /// The state that the logs of one store share on this machine.
 pub(super) struct Site {

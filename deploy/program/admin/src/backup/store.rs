@@ -36,6 +36,8 @@ const SALTS_FILE: &str = "salts";
 const REGION_DEFAULT: &str = "us-east-1";
 
 pub struct Store {
+    /// The folder that also has this machine's copies of earlier stores, if this one has replaced any.
+    pub(super) all_copies: Option<PathBuf>,
     pub(super) site: Arc<Site>,
     pub(super) main: Arc<Log>,
     builds: Mutex<BTreeMap<BuildId, Arc<BuildLog>>>,
@@ -107,7 +109,9 @@ impl Store {
         let words = [Some(access.key.fingerprint()), backup.id.clone()];
         let cache = backup.cache_dir.join(Vec::from_iter(words.into_iter().flatten()).join("-"));
         let keys = Keyring::new(access, backup, Arc::clone(&disk), cache.join(SALTS_FILE));
-        Store::with_copy(Arc::new(Vault::new(objects, keys, backup.url.clone())), disk, cache, cluster)
+        let store =
+            Store::with_copy(Arc::new(Vault::new(objects, keys, backup.url.clone())), disk, cache, cluster);
+        Store { all_copies: backup.id.as_ref().map(|_| backup.cache_dir.clone()), ..store }
     }
 
     /// Opens the same store with the same keys, and keeps its copy in another folder.
@@ -128,7 +132,13 @@ impl Store {
             losses: Mutex::default(),
         });
         let main = Arc::new(Log::open(&site, MAIN, None));
-        Store { site, main, builds: Mutex::default(), controls_seen: tokio::sync::Mutex::default() }
+        Store {
+            site,
+            main,
+            all_copies: None,
+            builds: Mutex::default(),
+            controls_seen: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Asks the cluster for its salts, and keeps them for a time at which it does not answer.

@@ -57,8 +57,12 @@ impl Site {
     }
 
     fn machine_at(&self, store: &str, name: &str, cluster: &str) -> Store {
+        self.machine_with(store, name, cluster, self.salts())
+    }
+
+    fn salts(&self) -> SaltSource {
         let kv = Arc::clone(&self.kv);
-        self.machine_with(store, name, cluster, SaltSource::cluster(move || Ok(kv)))
+        SaltSource::cluster(move || Ok(kv))
     }
 
     fn machine_with(&self, store: &str, name: &str, cluster: &str, salts: SaltSource) -> Store {
@@ -67,11 +71,15 @@ impl Site {
             recovery_public_key: Some(self.key.public().to_text()),
             ..Backup::at(&format!("file:///{store}"))
         };
+        self.open(store, &backup, cluster, salts)
+    }
+
+    fn open(&self, store: &str, backup: &Backup, cluster: &str, salts: SaltSource) -> Store {
         let objects = Arc::new(DirectoryStore::new(Arc::new(RealDisk), &self.home.path().join(store)));
         Store::new(
             objects,
             StoreAccess { key: self.key.store_key(), salts },
-            &backup,
+            backup,
             Arc::new(RealDisk),
             cluster,
         )

@@ -19,7 +19,7 @@ use world::blocking::off_the_scheduler;
 use world::mutant::{Mutant, armed};
 
 use super::position::Position;
-use super::{Log, Turn};
+use super::{ENTRIES, Log, Turn};
 use crate::backup::entry::{Content, Entry, Item, Kind};
 use crate::backup::vault::{Found, Outcome};
 
@@ -47,7 +47,7 @@ struct Comparison {
 
 impl Log {
     fn copies_folder(&self) -> PathBuf {
-        self.site.cache.join("entries").join(&self.name)
+        self.site.cache.join(ENTRIES).join(&self.name)
     }
 
     pub(super) fn keep_copy(&self, digest: Digest, bytes: &[u8]) -> Outcome<()> {
