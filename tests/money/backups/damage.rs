@@ -2,11 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use admin::clients;
 use admin::config::Cluster;
 use admin::connection::Connected;
 use serde_json::Value;
 use tests::{eventually, path, run};
+use treasury::checks::check;
 use treasury::snapshots::save_changes;
 use world::Clock;
 use world::clock::SystemClock;
@@ -34,6 +37,12 @@ fn objects_in(company: &Company, folder: &str) -> Vec<PathBuf> {
     files_in(&company.file("store").join(folder)).into_keys().collect()
 }
 
+fn connect(company: &Company) -> Connected {
+    let cluster = Cluster::load(&Path::new(company.cluster.dir()).join("cluster.toml")).expect("read");
+    let net = cluster.net().expect("certificates");
+    Connected::to(cluster, net, &RealDisk).expect("a token")
+}
+
 fn await_whole_store(company: &Company) {
     eventually("the store is whole", || (company.types("backup list").code == 0).then_some(()));
 }
@@ -54,6 +63,44 @@ fn finish_and_launch_next(company: &mut Company) {
     company.insists(&launch).expect(0);
     company.save_snapshot();
     company.save_snapshot();
+}
+
+#[test]
+fn just_after_a_launch_a_restore_survives_damage_to_the_newest_snapshot() {
+    let company = Company::with_store(BackEnd::EmbeddedWallet);
+    company.insists(LAUNCH).expect(0);
+    let store = connect(&company).store().expect("opened");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let newest = eventually("two snapshots have the event", || {
+        runtime.block_on(store.refresh()).ok()?;
+        let snapshots = store.snapshots().expect("listed");
+        (!snapshots.get(1)?.manifests.is_empty()).then(|| snapshots[0].id.clone())
+    });
+    company.lose_everything();
+    flip(&objects_in(&company, &format!("blobs/snapshot-{newest}"))[0]);
+
+    let restored = company.restore_into_new_dir(company.bare_command(RESTORE)).1.expect(0).json();
+    assert_eq!(restored["events"][0]["state"], "paused", "{restored}");
+}
+
+#[test]
+#[ignore = "long: waits for a notice"]
+fn an_object_that_cannot_be_read_is_a_notice_and_other_damage_is_still_mended() {
+    let mut company = Company::with_store(BackEnd::EmbeddedWallet);
+    finish_and_launch_next(&mut company);
+    company.end_treasury("TERM");
+    let unreadable = objects_in(&company, &format!("log/{}", build_of(&company, "gala"))).remove(0);
+    fs::rename(&unreadable, company.file("aside")).expect("moved");
+    std::os::unix::fs::symlink(&unreadable, &unreadable).expect("a link to itself");
+    let listed =
+        company.file("store/blobs").read_dir().expect("a folder").map(|entry| entry.expect("listed").path());
+    let snapshot = listed.filter(|folder| path(folder).contains("snapshot-")).max().expect("a snapshot");
+    flip(files_in(&snapshot).keys().next().expect("a part"));
+
+    let _treasury = company.start_on_screen(company.command("ada", "treasury serve"));
+    await_treasury_problem(&company, "a part cannot be read");
+    fs::rename(company.file("aside"), &unreadable).expect("put back");
+    company.types("backup list").expect(0);
 }
 
 #[test]
@@ -193,13 +240,18 @@ fn whichever_object_is_damaged_the_cluster_mends_it_or_names_the_cure_and_a_rest
     let objects = [objects_in(&company, "log"), objects_in(&company, "blobs")].concat();
     assert!(objects.len() > 50, "{objects:?}");
 
+    let connected = connect(&company);
+    let store = connected.store().expect("opened");
+    let kv = clients::kv(&connected.cluster, &connected.net, None);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let check_round = || runtime.block_on(check(&store, &kv, SystemClock::new().now(), Duration::ZERO));
+    assert_eq!(check_round().expect("read"), [""; 0]);
+
     for object in &objects {
-        let sound = fs::read(object).expect("readable");
+        // Its snapshot was replaced.
+        let Ok(sound) = fs::read(object) else { continue };
         flip(object);
-        let listed = company.types("backup list -o json").json();
-        for damage in listed["damage"].as_array().expect("a list") {
-            assert!(damage.as_str().is_some_and(|damage| damage.contains("`hongbao backup ")), "{damage}");
-        }
+        let is_found = company.types("backup list").code == UNVERIFIED;
         let rehearse = "backup rehearse --recovery-key HOME/recovery.key -o json";
         let rehearsed = run(&mut company.command("ada", rehearse));
         assert!(!rehearsed.out.is_empty(), "{}: {}", object.display(), rehearsed.err);
@@ -213,25 +265,34 @@ fn whichever_object_is_damaged_the_cluster_mends_it_or_names_the_cure_and_a_rest
                 object.display()
             );
         }
-        fs::write(object, sound).expect("put back");
+        assert!(is_found || rehearsed.code == 0, "a restore needs {}, and no list says so", object.display());
+
+        let left = check_round().expect("read");
+        assert!(left.iter().all(|damage| damage.contains("`hongbao backup ")), "{left:?}");
+        if !left.is_empty() {
+            fs::write(object, sound).expect("put back");
+        }
+        if path(object).contains("snapshot-") {
+            company.save_snapshot();
+        }
+        company.types("backup list").expect(0);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: plays an event"]
-async fn a_cluster_uploads_a_snapshot_after_its_last_event_only_if_it_has_changed() {
+async fn a_cluster_uploads_a_snapshot_only_if_it_has_changed() {
     let company = Company::with_store(BackEnd::EmbeddedWallet);
     company.insists(LAUNCH).expect(0);
-    company.insists(FINISH).expect(0);
     company.end_treasury("TERM");
-    let cluster = Cluster::load(&Path::new(company.cluster.dir()).join("cluster.toml")).expect("read");
-    let net = cluster.net().expect("certificates");
-    let connected = Connected::to(cluster, net, &RealDisk).expect("a token");
+    let connected = connect(&company);
     let store = connected.store().expect("opened");
     let newest_when_due = async || {
         save_changes(&connected, &store, SystemClock::new().now()).await.expect("compared");
         store.snapshots().expect("listed")[0].number
     };
+    // The treasury may not have saved the spare one yet.
+    newest_when_due().await;
     let saved = newest_when_due().await;
     assert_eq!(newest_when_due().await, saved);
     company.insists(&company.appointment("otto", "operator")).expect(0);

@@ -1,6 +1,7 @@
 //! One budget runs on one cluster, also when an old one comes back.
 
 use std::fs;
+use std::process::Command;
 
 use tests::{DevCluster, LIBFAKETIME, NODES, eventually, hongbao, path, run};
 
@@ -65,6 +66,20 @@ fn a_restore_beside_a_running_cluster_is_refused_and_forcing_it_stops_that_one()
     }
     check_issues_nothing(&company);
     company.insists(RELEASE).expect(REFUSED);
+}
+
+#[test]
+#[ignore = "long: network namespaces"]
+fn a_restore_without_a_route_to_the_running_cluster_is_refused_too() {
+    let mut company = Company::with_store(BackEnd::EmbeddedWallet);
+    company.launch_and_close_terminal("--follow");
+    let restore = company.bare_command(RESTORE);
+    let mut far_away = Command::new("unshare");
+    far_away.arg("--net").arg(restore.get_program()).args(restore.get_args());
+    far_away.envs(restore.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    company.restore_into_new_dir(far_away).1.says(REFUSED, &["hongbao backup rehearse"]);
+    company.win("mei");
+    company.check_paid_except(&[]);
 }
 
 #[test]

@@ -9,28 +9,50 @@
 //! | a salt | the cluster |
 //! | a snapshot | nothing: it is dropped, and the next one is due |
 //!
-//! Invariant: damage to one thing does not keep the round from the others.
+//! Invariant: one thing that is damaged, or cannot be read, does not keep the round from the others.
 
 use std::time::Duration;
 
 use access::records;
 use admin::backup::{Content, DamagedContent, Store};
-use admin::error::{ErrorKind, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use kvsvr::api::Kv;
 use treasurer::build::{BuildDir, relog};
 use world::UnixMs;
 
-/// Rereads the store with a pause after each object. Returns a sentence for each damage that is left, with its cure.
-pub async fn check(store: &Store, kv: &dyn Kv, now: UnixMs, pause: Duration) -> Result<Vec<String>> {
-    let mut left = Vec::new();
-    let mut note = |checked: Result<()>| match checked {
-        Err(error) if error.kind == ErrorKind::Unverified => {
-            left.push(error.message);
-            Ok(())
+/// What a round has found and not mended.
+#[derive(Default)]
+struct Left {
+    damage: Vec<String>,
+    /// The first failure that shows no damage. It may pass, so nothing is replaced because of it.
+    unreadable: Option<OpError>,
+}
+
+impl Left {
+    fn note(&mut self, error: OpError) {
+        if error.kind == ErrorKind::Unverified {
+            self.damage.push(error.message);
+        } else {
+            self.unreadable.get_or_insert(error);
         }
-        checked => checked,
-    };
-    note(store.check_catalogue(pause).await)?;
+    }
+
+    /// Notes the outcome of one part. Fails if the whole store does not answer.
+    async fn note_part(&mut self, store: &Store, checked: Result<()>) -> Result<()> {
+        let Err(error) = checked else { return Ok(()) };
+        if error.kind != ErrorKind::Unverified {
+            store.refresh().await?;
+        }
+        self.note(error);
+        Ok(())
+    }
+}
+
+/// Rereads the store with a pause after each object. Returns a sentence for each damage that is left, with its cure.
+/// If there is none, it fails for a part that it could not read.
+pub async fn check(store: &Store, kv: &dyn Kv, now: UnixMs, pause: Duration) -> Result<Vec<String>> {
+    let mut left = Left::default();
+    left.note_part(store, store.check_catalogue(pause).await).await?;
     store.check_owner()?;
     let events = records::events(kv).await?;
     let mut builds = store.builds()?;
@@ -42,17 +64,24 @@ pub async fn check(store: &Store, kv: &dyn Kv, now: UnixMs, pause: Duration) -> 
         if let (Ok(()), Some(place)) = (&checked, place(stored.build)) {
             checked = Box::pin(relog::relog(store, kv, &events[place].record)).await;
         }
-        note(checked.map_err(|error| error.prefixed(format!("event {}", stored.event))))?;
+        left.note_part(store, checked.map_err(|error| error.prefixed(format!("event {}", stored.event))))
+            .await?;
     }
-    note(store.check_audits(pause).await)?;
-    let mut unmended = Vec::new();
-    // It refreshes the catalogue, which may be damaged.
-    let damaged = store.damaged_contents(pause).await;
-    for damaged in damaged.or_else(|error| note(Err(error)).map(|()| Vec::new()))? {
+    left.note_part(store, store.check_audits(pause).await).await?;
+    let note = |error| {
+        left.note(error);
+        Ok(())
+    };
+    let damaged = match store.damaged_contents(pause, note).await {
+        // It refreshes the catalogue, which may be damaged.
+        Err(error) => left.note_part(store, Err(error)).await.map(|()| Vec::new())?,
+        Ok(damaged) => damaged,
+    };
+    for damaged in damaged {
         match Box::pin(mend(store, &damaged, now)).await {
             Ok(true) => tracing::warn!("{} in the backup store, and is mended", damaged.flaw),
             Err(error) if error.kind != ErrorKind::Unverified => return Err(error),
-            _ => unmended.push(damaged.sentence()),
+            _ => left.damage.push(damaged.sentence()),
         }
     }
     // A missing second copy is no damage, because release 0.4.0 saved none. The round has found any other failure.
@@ -62,11 +91,14 @@ pub async fn check(store: &Store, kv: &dyn Kv, now: UnixMs, pause: Duration) -> 
         .check_salts()
         .await
         .or_else(|error| if error.kind == ErrorKind::Unverified { Ok(()) } else { Err(error) })?;
-    left.extend(unmended);
-    match store.note_damage(!left.is_empty()).await {
-        Err(error) if left.is_empty() => Err(error),
-        _ => Ok(left),
+    if left.damage.is_empty() {
+        left.unreadable.map_or(Ok(()), Err)?;
+        store.note_damage(false).await?;
+    } else {
+        // The damage may be in the catalogue, which then takes no note.
+        let _ = store.note_damage(true).await;
     }
+    Ok(left.damage)
 }
 
 /// Returns false if this machine has nothing to mend it from.

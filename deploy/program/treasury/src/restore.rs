@@ -118,13 +118,9 @@ async fn choose_snapshot(
         OpError::new(ErrorKind::NotFound, "the backup store has no such snapshot: see `hongbao backup list`");
     let mut snapshots = store.snapshots()?;
     let newest = snapshots.first().cloned();
-    // The log has everything since an older snapshot, except the beginning and the deletion of an event.
     snapshots.retain(|stored| match number {
         Some(number) => stored.number == number,
-        None => newest.as_ref().is_some_and(|newest| {
-            stored == newest
-                || (!newest.is_imported() && stored.covers(newest) && stored.deleted == newest.deleted)
-        }),
+        None => newest.as_ref().is_some_and(|newest| stored == newest || stored.is_spare_of(newest)),
     });
     for stored in snapshots {
         match SnapshotFile::fetch(store, &stored, now).await {
@@ -267,6 +263,11 @@ impl Restore {
         let scratch = self.reader.cache().join("predecessor");
         self.predecessor = Predecessor::find(&self.packed, &self.reader, &scratch).await?;
         Ok(self.predecessor.as_ref().map(|predecessor| predecessor.cluster.as_str()))
+    }
+
+    /// Returns the id of the old cluster, if its treasury says through the store that it has a quorum. It takes seconds.
+    pub async fn call_predecessor(&self) -> Result<Option<String>> {
+        Ok(if self.reader.call_owner().await? { self.owner() } else { None })
     }
 
     /// Takes the store over for the new cluster, or for a rehearsal only this machine's copy of it.

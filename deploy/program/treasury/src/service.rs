@@ -117,6 +117,7 @@ impl Service {
         tasks.spawn(Arc::clone(shared).keep_beating(assigned));
         tasks.spawn(Arc::clone(shared).keep_reading());
         tasks.spawn(Arc::clone(shared).keep_probing());
+        tasks.spawn(Arc::clone(shared).keep_answering());
         tokio::select! {
             biased;
             taken_over = shared.keep_attesting() => taken_over,

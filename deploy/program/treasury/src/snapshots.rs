@@ -46,6 +46,13 @@ pub fn current(store: &Store, facts: &SnapshotFacts) -> Result<Option<StoredSnap
     Ok(newest.filter(|newest| newest.has_events(&facts.events) && newest.deleted == facts.deleted))
 }
 
+/// Returns true if damage to the newest snapshot would fail the restore of an event, because no other has them all.
+pub fn lacks_spare(store: &Store) -> Result<bool> {
+    let snapshots = store.snapshots()?;
+    let Some((newest, older)) = snapshots.split_first() else { return Ok(false) };
+    Ok(!newest.manifests.is_empty() && !older.iter().any(|older| older.is_spare_of(newest)))
+}
+
 fn has_unfinished(events: &[EventRecord]) -> bool {
     events.iter().any(|event| event.state != EventState::Ended)
 }
@@ -198,13 +205,13 @@ pub async fn save(connected: &Connected, store: &Store, now: UnixMs) -> Result<S
     Ok(saved)
 }
 
-/// Does the same, unless all events have ended and the newest snapshot has the cluster as it is. Returns the time as of
+/// Does the same, unless the newest snapshot has the cluster as it is, and has a spare. Returns the time as of
 /// which the store has the cluster.
 pub async fn save_changes(connected: &Connected, store: &Store, now: UnixMs) -> Result<UnixMs> {
     let taken = Box::pin(Taken::of(connected, store, now)).await?;
     let saved_ms = taken.saved_ms;
     let is_saved = current(store, &taken.facts)?.is_some_and(|newest| newest.state == Some(taken.state));
-    if !is_saved || has_unfinished(&taken.facts.events) {
+    if !is_saved || lacks_spare(store)? {
         let saved = taken.upload(store).await?;
         tracing::info!(snapshot = saved.number, bytes = saved.blob.bytes, "saved a snapshot");
     }

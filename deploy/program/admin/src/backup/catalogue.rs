@@ -120,6 +120,12 @@ impl StoredSnapshot {
         other.manifests.keys().all(|build| self.manifests.contains_key(build))
     }
 
+    /// Returns true if a restore can take it in place of the `newest`. The log has everything since, except the
+    /// beginning and the deletion of an event.
+    pub fn is_spare_of(&self, newest: &StoredSnapshot) -> bool {
+        !newest.is_imported() && self.covers(newest) && self.deleted == newest.deleted
+    }
+
     /// Returns true if a later snapshot of its cluster has an event that it lacks.
     pub(super) fn is_overtaken_by(&self, other: &StoredSnapshot) -> bool {
         self.cluster == other.cluster && self.saved_ms < other.saved_ms && !self.covers(other)

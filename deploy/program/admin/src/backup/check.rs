@@ -19,7 +19,7 @@ use super::log::Salvage;
 use super::snapshots::SNAPSHOT_PREFIX;
 use super::store::Store;
 use super::vault::BEGIN_ANEW;
-use crate::error::Result;
+use crate::error::{OpError, Result};
 
 const DAMAGE: &str = "damage";
 
@@ -131,7 +131,7 @@ impl Store {
         for log in self.audit_logs() {
             log.refresh().await?;
         }
-        let contents = self.damaged_contents(Duration::ZERO).await?;
+        let contents = self.damaged_contents(Duration::ZERO, Err).await?;
         let mut flaws = Vec::from_iter(self.losses().into_iter().map(|loss| loss.flaw));
         flaws.extend(self.main.checkpoint_flaw().await?);
         flaws.extend(self.site.vault.salt_flaws().await?);
@@ -140,24 +140,23 @@ impl Store {
         Ok(losses.chain(contents.iter().map(DamagedContent::sentence)).collect())
     }
 
-    /// Rereads all that the catalogue's notes name, with a pause after each content.
-    pub async fn damaged_contents(&self, pause: Duration) -> Result<Vec<DamagedContent>> {
+    /// Rereads all that the catalogue's notes name, with a pause after each object. It passes over a content that cannot
+    /// be read, if the rest of the store answers and `unreadable` accepts the error.
+    pub async fn damaged_contents(
+        &self,
+        pause: Duration,
+        mut unreadable: impl FnMut(OpError) -> Result<()>,
+    ) -> Result<Vec<DamagedContent>> {
         let mut whole = BTreeSet::new();
         let mut damaged = Vec::new();
         for (name, bytes) in self.live_notes() {
-            let (mut objects, mut flaws) = self.objects_of(&name, &bytes).await?;
-            if objects.is_empty() && flaws.is_empty() {
-                continue;
-            }
-            objects.retain(|object| !whole.contains(object));
-            for object in objects {
-                match self.site.vault.find(&object).await?.flaw() {
-                    Some(what) => flaws.push(Flaw { object, what }),
-                    None => drop(whole.insert(object)),
+            match self.first_flaw(&name, &bytes, &mut whole, pause).await {
+                Ok(flaw) => damaged.extend(flaw.map(|flaw| (name, bytes, flaw))),
+                Err(error) => {
+                    self.refresh().await?;
+                    unreadable(error)?;
                 }
-                tokio::time::sleep(pause).await;
             }
-            damaged.extend(flaws.into_iter().next().map(|flaw| (name, bytes, flaw)));
         }
         self.refresh().await?;
         let notes = self.live_notes();
@@ -167,6 +166,26 @@ impl Store {
             flaw: format!("{object} {what}"),
         };
         Ok(damaged.into_iter().map(describe).collect())
+    }
+
+    /// Rereads the objects of a note that are not known to be `whole`.
+    async fn first_flaw(
+        &self,
+        name: &str,
+        note: &[u8],
+        whole: &mut BTreeSet<String>,
+        pause: Duration,
+    ) -> Result<Option<Flaw>> {
+        let (mut objects, mut flaws) = self.objects_of(name, note).await?;
+        objects.retain(|object| !whole.contains(object));
+        for object in objects {
+            match self.site.vault.find(&object).await?.flaw() {
+                Some(what) => flaws.push(Flaw { object, what }),
+                None => drop(whole.insert(object)),
+            }
+            tokio::time::sleep(pause).await;
+        }
+        Ok(flaws.into_iter().next())
     }
 
     /// Returns the objects that a note names, and the flaws that hide further ones.

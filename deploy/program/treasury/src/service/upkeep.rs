@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::backup::controls::{self, Look};
-use admin::backup::{EDITIONS, REHEARSE_WITHIN};
+use admin::backup::{EDITIONS, LISTEN_EVERY, REHEARSE_WITHIN};
 use admin::cluster::discovery::discover;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::security::stored_journal;
+use admin::standing;
 use tokio::time::{Instant, sleep, timeout};
 use treasurer::build::BuildDir;
 use world::backoff::Backoff;
@@ -28,6 +29,8 @@ const AUDIT_EVERY: Duration = Duration::from_secs(5);
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// A round is followed by a rest of this many times its length, within the limits below.
 const REST_FACTOR: u32 = 20;
+/// Rounds that fail in a row before that counts as damage. A store may lose single calls.
+const FAILED_ROUNDS_MAX: u32 = 3;
 const REST_MIN: Duration = Duration::from_secs(60);
 const REST_MAX: Duration = Duration::from_secs(86_400);
 
@@ -95,7 +98,8 @@ impl Shared {
         let now = self.clock.now();
         let facts = snapshots::read_events(&*self.kv).await?;
         let saved_ms = snapshots::current(&self.store, &facts)?.and_then(|_| self.saved_ms());
-        if saved_ms.is_none_or(|saved_ms| now.since(saved_ms) >= snapshots::interval(&facts)) {
+        let is_old = saved_ms.is_none_or(|saved_ms| now.since(saved_ms) >= snapshots::interval(&facts));
+        if is_old || snapshots::lacks_spare(&self.store)? {
             let saved_ms = snapshots::save_changes(&self.connected, &self.store, now).await?;
             let newest = self.store.snapshots()?.into_iter().next();
             *self.confirmed.lock() = newest.map(|newest| (newest.id, saved_ms));
@@ -132,6 +136,23 @@ impl Shared {
         }
     }
 
+    /// Tells a restore that this cluster still has a quorum.
+    pub(super) async fn keep_answering(self: Arc<Shared>) {
+        let mut answered = None;
+        loop {
+            // The other tasks report a store or a cluster that is down.
+            if let Ok(Some(word)) = self.store.last_call().await
+                && answered.as_ref() != Some(&word)
+                && self.is_owner()
+                && let Ok(Ok(_)) = timeout(LISTEN_EVERY, standing::read(&*self.kv)).await
+                && self.store.answer_call(word.clone()).await.is_ok()
+            {
+                answered = Some(word);
+            }
+            sleep(LISTEN_EVERY).await;
+        }
+    }
+
     fn hung(&self) -> OpError {
         let message = format!(
             "the backup store {} has not answered for {} s: check its share or its service",
@@ -143,15 +164,27 @@ impl Shared {
 
     pub(super) async fn keep_checking(self: Arc<Shared>) {
         let mut backoff = Backoff::new(READ_STORE_EVERY, REST_MIN);
+        let mut failed_rounds = 0;
         loop {
             let began = Instant::now();
-            // The other tasks report a store or a cluster that is down.
-            let Ok(left) =
-                Box::pin(checks::check(&self.store, &*self.kv, self.clock.now(), CHECK_PAUSE)).await
-            else {
-                sleep(backoff.next_pause()).await;
-                continue;
+            let left = match Box::pin(checks::check(&self.store, &*self.kv, self.clock.now(), CHECK_PAUSE))
+                .await
+            {
+                Ok(left) => left,
+                Err(error) => {
+                    // The other tasks report a store or a cluster that is down, and a takeover.
+                    let is_explained = self.problems.has(Task::ReadStore)
+                        || self.problems.has(Task::Report)
+                        || !self.is_owner();
+                    failed_rounds = if is_explained { 0 } else { failed_rounds + 1 };
+                    if failed_rounds >= FAILED_ROUNDS_MAX {
+                        self.problems.note(Task::CheckStore, Some(&error.prefixed("a part cannot be read")));
+                    }
+                    sleep(backoff.next_pause()).await;
+                    continue;
+                }
             };
+            failed_rounds = 0;
             let more = if left.len() > 1 { " `hongbao backup list` shows more." } else { "" };
             let damage =
                 left.first().map(|first| OpError::new(ErrorKind::Unverified, format!("{first}.{more}")));

@@ -11,7 +11,8 @@ use world::UnixMs;
 use world::disk::RealDisk;
 
 use super::{BUILD, Site, add_file, gala, open_event, payouts};
-use crate::backup::{Content, SnapshotFacts, Store, StoredSnapshot};
+use crate::backup::{Content, SnapshotFacts, Store, StoredSnapshot, files_below};
+use crate::config::Backup;
 
 /// Saves a snapshot of a cluster whose only event is past, and paid off.
 async fn save(site: &Site, store: &Store, at: UnixMs, is_deleted: bool) -> StoredSnapshot {
@@ -97,6 +98,26 @@ async fn a_deleted_event_leaves_the_store_and_every_copy_with_its_last_snapshot_
 }
 
 #[tokio::test]
+async fn a_deleted_event_also_leaves_the_copy_of_a_store_that_was_replaced() {
+    let (site, first) = Site::new().await;
+    add_file(&first.records(BUILD), "bank-files/1.csv").await.expect("appended");
+    let earlier = site.machine("treasury", "old");
+    earlier.read_all().await.expect("read");
+    let of_build = || {
+        let files = files_below(&RealDisk, earlier.cache(), "");
+        files.iter().filter(|name| name.contains(&BUILD.to_string())).count()
+    };
+    assert!(of_build() > 0);
+
+    save(&site, &first, UnixMs(0), true).await;
+    first.prune(UnixMs(0)).await.expect("pruned");
+    let cache_dir = site.home.path().join("treasury");
+    let backup = Backup { id: Some("next".to_owned()), cache_dir, ..Backup::at("file:///store") };
+    site.open("store", &backup, "old", site.salts()).refresh().await.expect("read");
+    assert_eq!(of_build(), 0);
+}
+
+#[tokio::test]
 async fn an_edition_is_mended_from_its_directory_and_the_clusters_directory_from_its_second_copy() {
     let (site, first) = Site::new().await;
     let file = site.home.path().join("manifest.json");
@@ -109,7 +130,7 @@ async fn an_edition_is_mended_from_its_directory_and_the_clusters_directory_from
     assert_eq!(objects.len(), 4, "{objects:?}");
     for name in &objects {
         site.flip(name);
-        let damaged = first.damaged_contents(std::time::Duration::ZERO).await.expect("read");
+        let damaged = first.damaged_contents(std::time::Duration::ZERO, Err).await.expect("read");
         match damaged.iter().map(|damaged| &damaged.content).collect::<Vec<_>>()[..] {
             [Content::Directory] => first.mend_directory().await.expect("mended"),
             [Content::Edition { .. }] => {

@@ -80,7 +80,12 @@ pub(super) async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     let mut restore = interruptible(Box::pin(Restore::prepare(source, &dir, args.snapshot))).await?;
     restore.losses().iter().for_each(|loss| eprintln!("hongbao: warning: the store is damaged: {loss}"));
     let running = interruptible(Box::pin(restore.find_predecessor())).await?;
-    running.map_or(Ok(()), |cluster| check_forced(cluster, &args))?;
+    let mut running = running.map(str::to_owned);
+    // This machine may have no route to the nodes. A dry run writes nothing to the store.
+    if running.is_none() && !args.force && !args.dry_run {
+        running = interruptible(Box::pin(restore.call_predecessor())).await?;
+    }
+    running.map_or(Ok(()), |cluster| check_forced(&cluster, &args))?;
     let cluster = restore.cluster()?;
     let snapshot = restore.snapshot();
     let plan = format!(
