@@ -11,7 +11,7 @@ use world::UnixMs;
 use world::disk::RealDisk;
 
 use super::{BUILD, Site, add_file, gala, open_event, payouts};
-use crate::backup::{Content, SnapshotFacts, Store, StoredSnapshot, files_below};
+use crate::backup::{Content, SnapshotFacts, Store, StoredSnapshot};
 use crate::config::Backup;
 
 /// Saves a snapshot of a cluster whose only event is past, and paid off.
@@ -103,18 +103,16 @@ async fn a_deleted_event_also_leaves_the_copy_of_a_store_that_was_replaced() {
     add_file(&first.records(BUILD), "bank-files/1.csv").await.expect("appended");
     let earlier = site.machine("treasury", "old");
     earlier.read_all().await.expect("read");
-    let of_build = || {
-        let files = files_below(&RealDisk, earlier.cache(), "");
-        files.iter().filter(|name| name.contains(&BUILD.to_string())).count()
-    };
-    assert!(of_build() > 0);
+    let folders = ["", "entries"].map(|folder| earlier.cache().join(folder).join(BUILD.to_string()));
+    let copies = || folders.iter().filter(|folder| folder.exists()).count();
+    assert_eq!(copies(), 2);
 
     save(&site, &first, UnixMs(0), true).await;
     first.prune(UnixMs(0)).await.expect("pruned");
     let cache_dir = site.home.path().join("treasury");
     let backup = Backup { id: Some("next".to_owned()), cache_dir, ..Backup::at("file:///store") };
     site.open("store", &backup, "old", site.salts()).refresh().await.expect("read");
-    assert_eq!(of_build(), 0);
+    assert_eq!(copies(), 0);
 }
 
 #[tokio::test]
