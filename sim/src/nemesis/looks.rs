@@ -24,9 +24,10 @@ impl Nemesis {
         }
     }
 
-    /// Returns true if the node has started, and has not ended. turmoil keeps the tasks of a host that has.
+    /// Returns true if the node has started, and has not ended. turmoil keeps the tasks of a host that has, also
+    /// if a fault then takes it down.
     fn runs(&self, site: &Site) -> bool {
-        site.groups().is_some() && !self.ended.contains_key(&site.id)
+        site.groups().is_some() && !self.ended.contains_key(&site.id) && !self.down.contains(&site.id)
     }
 
     fn look_at(&self, stage: &Stage, site: &Site) -> NodeLook {

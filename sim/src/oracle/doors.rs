@@ -6,7 +6,7 @@
 //! | it has a sound link to another zone, and its zone is active | 4 s | be open |
 //! | its zone is failed over, and the other two are well | 2 s | be closed, and lead no group |
 //! | its zone is failed over, another is lost, and the third is well | 8 s | be open |
-//! | its zone has stepped in, and the other two are well | 14 s | have been taken out again |
+//! | its zone has stepped in, and the other two are well and not failed over | 14 s | have been taken out again |
 //! | it is a voter, and a firewall has begun to drop all calls to it from two sound zones | 4 s | lead no group |
 //!
 //! Invariant: in doubt about a link, or about the time of a failover, nothing is required.
@@ -121,9 +121,12 @@ pub fn check(doors: &Doors, conditions: &Conditions) -> Verdict {
         for own in &look.nodes {
             let node = own.node;
             let at_ms = look.at_ms;
-            let zone = node.zone();
-            let of_zone = parts.entry(zone).or_insert_with(|| Parts::of(zone, conditions, doors));
-            for duty in duties(look, own, of_zone.at(at_ms), &mut since) {
+            let mut part_of =
+                |zone| parts.entry(zone).or_insert_with(|| Parts::of(zone, conditions, doors)).at(at_ms);
+            let part = part_of(node.zone());
+            let others_serve =
+                own.reaches.iter().all(|zone| matches!(part_of(*zone), Some(Part::Active | Part::SteppedIn)));
+            for duty in duties(look, own, part, others_serve, &mut since) {
                 match (duty, own.door) {
                     (Duty::Door(wanted, why), Some(door)) => {
                         closed += u32::from(wanted == Door::Closed);
@@ -146,7 +149,13 @@ pub fn check(doors: &Doors, conditions: &Conditions) -> Verdict {
     })
 }
 
-fn duties(look: &Look, own: &NodeLook, part: Option<Part>, since: &mut Since) -> Vec<Duty> {
+fn duties(
+    look: &Look,
+    own: &NodeLook,
+    part: Option<Part>,
+    others_serve: bool,
+    since: &mut Since,
+) -> Vec<Duty> {
     let node = own.node;
     let mut duties = Vec::new();
     if since.lasts(node, Situation::Isolated, own.misses.len() == 2, CLOSED_WITHIN_MS) {
@@ -174,7 +183,7 @@ fn duties(look: &Look, own: &NodeLook, part: Option<Part>, since: &mut Since) ->
     if since.lasts(node, Situation::LeadsWhileOut, is_failed_over && is_spared && own.leads, OUT_WITHIN_MS) {
         duties.push(Duty::LeadNothing("its zone was failed over"));
     }
-    let is_superfluous = part == Some(Part::SteppedIn) && is_spared;
+    let is_superfluous = part == Some(Part::SteppedIn) && is_spared && others_serve;
     if since.lasts(node, Situation::Superfluous, is_superfluous, STEPS_OUT_WITHIN_MS) {
         duties.push(Duty::Door(Door::Closed, "its failed-over zone had long been needed no more"));
     }
