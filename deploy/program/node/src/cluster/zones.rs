@@ -32,7 +32,10 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
     let (found, nodes) = tokio::join!(read_zones(&*admin.kv), ask_nodes(admin));
     let health = judge_zones(admin, &nodes);
-    let zones = found?.into_iter().map(|(zone, Versioned { record, .. })| {
+    let found = found?;
+    let answering = nodes.iter().filter(|(_, report)| report.is_some()).map(|(node, _)| node);
+    check_hears_others(admin.node, answering)?;
+    let zones = found.into_iter().map(|(zone, Versioned { record, .. })| {
         let here: Vec<NodeId> = nodes.keys().copied().filter(|node| node.zone() == zone).collect();
         let answers: Vec<&NodeReport> = here.iter().filter_map(|node| nodes[node].as_ref()).collect();
         let drained = !answers.is_empty() && answers.iter().all(|report| report.drained);
@@ -54,6 +57,14 @@ pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
     Ok(ZonesReport { zones: zones.collect() })
 }
 
+/// Leaves the judgement to another node if no other zone has reported in time. The quorum has answered, so the
+/// trouble lies with this node's zone.
+fn check_hears_others<'a>(own: NodeId, answering: impl IntoIterator<Item = &'a NodeId>) -> Result<()> {
+    ErrorKind::Unavailable.unless(answering.into_iter().any(|node| node.zone() != own.zone()), || {
+        format!("{own} gets no report from another zone in time, so it cannot judge the zones")
+    })
+}
+
 /// Fails a zone over or restores it. `Refused` if a safety check fails, `Conflict` if a zone record changed
 /// meanwhile, `Unavailable` without a quorum.
 pub async fn operate(
@@ -71,7 +82,10 @@ pub async fn operate(
             Err(Guard::TooFewHealthy { .. }) if started.elapsed() < HEALTHY_WITHIN => {
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
-            Err(guard) => return Err(guard.into()),
+            Err(guard) => {
+                check_hears_others(admin.node, view.nodes.keys())?;
+                return Err(guard.into());
+            }
         }
     };
     let record = if request.dry_run || operation.is_done {
