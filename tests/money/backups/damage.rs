@@ -318,6 +318,8 @@ fn a_treasury_whose_clock_is_ahead_pays_and_says_so() {
     company.launch_and_close_terminal("--follow");
     company.end_treasury("TERM");
     let newest = |company: &Company| company.json("backup list")["snapshots"][0]["number"].clone();
+    // With a spare one, no further snapshot is due.
+    company.save_snapshot();
     company.save_snapshot();
     let saved = newest(&company);
     let mut ahead = company.command("ada", "treasury serve");
