@@ -102,7 +102,7 @@ pub async fn resume(
     }
 }
 
-/// What a version of an event says about its pause or its close.
+/// The pause or close of an event at one version.
 #[derive(Clone, Copy)]
 struct Stop {
     version: u64,

@@ -20,7 +20,7 @@ use kvsvr::api::Kv;
 use treasurer::build::{BuildDir, relog};
 use world::UnixMs;
 
-/// What a round has found and not mended.
+/// The findings of a round that it has not mended.
 #[derive(Default)]
 struct Left {
     damage: Vec<String>,
