@@ -2,8 +2,10 @@
 
 use std::io::{ErrorKind, Read};
 use std::net::TcpStream;
+use std::path::Path;
 use std::time::Duration;
 
+use admin::config::Cluster;
 use serde_json::{Value, json};
 use tests::zones::{self, Zones, leaders, report};
 use tests::{DevCluster, NODES, PATIENCE, eventually, operate};
@@ -89,8 +91,8 @@ fn the_last_zone_stays_open_beside_stalled_nodes_and_closes_beside_dead_ones() {
 }
 
 #[test]
-fn a_failover_reaches_a_node_that_cannot_hear_the_quorum() {
-    if !zones::inside("a_failover_reaches_a_node_that_cannot_hear_the_quorum") {
+fn a_failover_reaches_a_node_that_cannot_hear_the_quorum_and_outlasts_its_restart() {
+    if !zones::inside("a_failover_reaches_a_node_that_cannot_hear_the_quorum_and_outlasts_its_restart") {
         return;
     }
     let mut zones = Zones::up(None);
@@ -102,6 +104,12 @@ fn a_failover_reaches_a_node_that_cannot_hear_the_quorum() {
     let outcome = operate(zones.dir(), "zone failover b --force --yes -o json").expect(0).json();
     assert_eq!(outcome["not_told"], Value::Null, "{outcome}");
     await_closed(&edge);
+    assert_eq!(report(zones.dir(), "b1")["user_ports"], json!({ "state": "failed_over" }));
+
+    zones.kill(1);
+    zones.start(1);
+    let cluster = Cluster::load(&Path::new(zones.dir()).join("cluster.toml")).expect("readable");
+    await_open(&cluster.nodes[1].admin);
     assert_eq!(report(zones.dir(), "b1")["user_ports"], json!({ "state": "failed_over" }));
 
     zones.heal();

@@ -122,7 +122,7 @@ impl Running {
         let access = AccessNode::start(settings.access, (Arc::clone(&kv), &mirror), disk(), clock());
         let edge = Edge::new(settings.edge, Arc::clone(&access), Arc::clone(&payments) as _, clock());
         let payer = PayerRole::of(&cluster, &node, payer_parts(&environment, &kv, &store));
-        let own_zone = Arc::<OwnZone>::default();
+        let own_zone = Arc::new(OwnZone::open(disk(), &node.data_dir, environment.clock.uptime()));
         let context = Arc::new(AdminContext {
             node: id,
             nodes,

@@ -2,16 +2,21 @@
 //!
 //! Invariant: the store has the last word. A carried record holds only until the store answers a question that was
 //! asked after the record arrived, so nobody can take a node out that hears the quorum without passing the guards.
+//! The record of a zone that is out also lies on the node's disk, and counts as carried after a restart.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use access::mirror::Mirror;
-use ticket::control::{ZoneRecord, ZoneState, zone_key};
+use ticket::control::{self, ZoneRecord, ZoneState, zone_key};
 use tokio::sync::watch;
 use world::ZoneId;
+use world::blocking::off_the_scheduler;
+use world::disk::{Disk, is_absent};
 
-#[derive(Default)]
+const FILE_NAME: &str = "failed-over.json";
+
 struct Known {
     record: Option<ZoneRecord>,
     /// Uptime at which the record was known to be current.
@@ -24,15 +29,63 @@ impl Known {
     }
 }
 
-#[derive(Default)]
+/// The file that has the zone's record while the zone is out.
+struct RecordFile {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    content: Option<ZoneRecord>,
+}
+
+impl RecordFile {
+    /// Reads the file. A node starts without one that is damaged, because the store has the record too.
+    fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> RecordFile {
+        let path = data_dir.join(FILE_NAME);
+        let read = disk
+            .read(&path)
+            .and_then(|bytes| control::decode(FILE_NAME, &bytes).map_err(std::io::Error::other));
+        if let Some(error) = read.as_ref().err().filter(|error| !is_absent(error)) {
+            tracing::warn!("cannot read {}: {error}", path.display());
+        }
+        RecordFile { disk, path, content: read.ok() }
+    }
+
+    /// Writes or deletes the file. A full disk must not keep a zone from being failed over.
+    fn set(&mut self, content: Option<ZoneRecord>) {
+        if self.content == content {
+            return;
+        }
+        let written = off_the_scheduler(|| match &content {
+            Some(record) => self.disk.publish(&self.path, &control::encode(record)),
+            None => self.disk.remove(&self.path),
+        });
+        if let Err(error) = written {
+            tracing::warn!("cannot update {}: {error}", self.path.display());
+        }
+        self.content = content;
+    }
+}
+
 pub(crate) struct OwnZone {
     known: parking_lot::Mutex<Known>,
+    file: parking_lot::Mutex<RecordFile>,
     is_out: watch::Sender<bool>,
     /// True while this node reaches no other zone; see `reach`.
     pub is_isolated: watch::Sender<bool>,
 }
 
 impl OwnZone {
+    /// Starts with what the node's last process knew. `now` is the uptime.
+    pub fn open(disk: Arc<dyn Disk>, data_dir: &Path, now: Duration) -> OwnZone {
+        let file = RecordFile::open(disk, data_dir);
+        let record = file.content.clone();
+        OwnZone {
+            is_out: watch::Sender::new(record.is_some()),
+            known: parking_lot::Mutex::new(Known { record, as_of: now }),
+            file: parking_lot::Mutex::new(file),
+            is_isolated: watch::Sender::default(),
+        }
+    }
+
     pub fn record(&self) -> Option<ZoneRecord> {
         self.known.lock().record.clone()
     }
@@ -67,6 +120,10 @@ impl OwnZone {
         let is_out = newer.record.as_ref().is_some_and(|record| record.state == ZoneState::Failed);
         *known = newer;
         self.is_out.send_if_modified(|was| std::mem::replace(was, is_out) != is_out);
+        drop(known);
+        let mut file = self.file.lock();
+        // It is read again under the file's lock, so the newest record is written last.
+        file.set(self.record().filter(|record| record.state == ZoneState::Failed));
     }
 
     /// Follows the node's copy of the store. Never returns.
@@ -100,9 +157,24 @@ mod tests {
         Duration::from_secs(number)
     }
 
+    fn start(dir: &tempfile::TempDir) -> OwnZone {
+        OwnZone::open(Arc::new(world::disk::RealDisk), dir.path(), Duration::ZERO)
+    }
+
+    #[test]
+    fn a_failover_outlasts_a_restart_until_the_store_has_ended_it() {
+        let dir = tempfile::tempdir().expect("a folder");
+        start(&dir).carried(record("failed", 2), second(5));
+        let zone = start(&dir);
+        assert!(*zone.is_out().borrow());
+        zone.stored(record("active", 3), second(1));
+        assert!(!*start(&dir).is_out().borrow());
+    }
+
     #[test]
     fn a_carried_failover_holds_until_the_store_answers_a_later_question() {
-        let zone = OwnZone::default();
+        let dir = tempfile::tempdir().expect("a folder");
+        let zone = start(&dir);
         zone.stored(record("active", 1), second(1));
         zone.carried(record("failed", 2), second(5));
         assert!(*zone.is_out().borrow());
@@ -114,7 +186,8 @@ mod tests {
 
     #[test]
     fn a_zone_steps_in_only_on_the_word_of_the_store() {
-        let zone = OwnZone::default();
+        let dir = tempfile::tempdir().expect("a folder");
+        let zone = start(&dir);
         let steps_in = ZoneRecord { steps_in: true, ..record("active", 3) };
         zone.carried(steps_in.clone(), second(5));
         assert!(*zone.is_out().borrow());
@@ -124,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_late_command_does_not_undo_a_restore() {
-        let zone = OwnZone::default();
+        let dir = tempfile::tempdir().expect("a folder");
+        let zone = start(&dir);
         zone.stored(record("active", 3), second(1));
         zone.carried(record("failed", 2), second(2));
         assert!(!*zone.is_out().borrow());
