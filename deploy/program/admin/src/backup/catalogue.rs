@@ -25,7 +25,7 @@ use world::UnixMs;
 use super::blob::Blob;
 
 /// The number of latest snapshots that are kept.
-const LATEST_KEPT: usize = 3;
+pub(super) const LATEST_KEPT: usize = 3;
 /// The number of days of which the last snapshot is kept too.
 const DAYS_KEPT: usize = 7;
 /// The age at which a snapshot with a deleted event expires, also if no further ones are saved.

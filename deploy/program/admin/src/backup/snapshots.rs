@@ -13,7 +13,7 @@ use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::{UnixMs, rng};
 
-use super::catalogue::{SnapshotFacts, StoredSnapshot, expired_snapshots};
+use super::catalogue::{LATEST_KEPT, SnapshotFacts, StoredSnapshot, expired_snapshots};
 use super::store::Store;
 use crate::error::{Context, ErrorKind, Result};
 
@@ -126,11 +126,15 @@ impl Store {
     /// Deletes the snapshots that are no longer needed, the parts of failed ones, and then the events that none needs.
     pub async fn prune(&self, now: UnixMs) -> Result<()> {
         self.check_owner()?;
-        if self.is_damaged() {
+        let snapshots = self.snapshots()?;
+        let expired = expired_snapshots(&snapshots, now);
+        if self.is_damaged()
+            || (!expired.is_empty() && self.has_damaged_successor(&snapshots, &expired).await?)
+        {
             return Ok(());
         }
         let vault = &self.site.vault;
-        for snapshot in expired_snapshots(&self.snapshots()?, now) {
+        for snapshot in expired {
             self.unlist_snapshot(&snapshot.id, now).await?;
             vault.remove_blob(&snapshot.blob).await?;
             vault.remove(&mark_of(&snapshot.id, now)).await?;
@@ -151,5 +155,20 @@ impl Store {
             vault.remove(&format!("{UPLOADS}/{mark}")).await?;
         }
         self.remove_deleted().await
+    }
+
+    /// Rereads the latest snapshots that are to stay. The treasury's round may not have come to them yet.
+    async fn has_damaged_successor(
+        &self,
+        snapshots: &[StoredSnapshot],
+        expired: &[&StoredSnapshot],
+    ) -> Result<bool> {
+        for kept in snapshots.iter().take(LATEST_KEPT).filter(|snapshot| !expired.contains(snapshot)) {
+            if !self.flaws_of(&kept.blob).await?.is_empty() {
+                tracing::warn!("snapshot {} is damaged, so the older ones stay", kept.number);
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

@@ -71,6 +71,22 @@ async fn the_parts_of_an_unlisted_snapshot_go_after_a_day_unless_the_store_is_da
 }
 
 #[tokio::test]
+async fn an_old_snapshot_stays_while_a_later_one_has_damage_that_no_round_has_found() {
+    let (site, first) = Site::new().await;
+    let mut saved = Vec::new();
+    for at in 0..4 {
+        saved.push(save(&site, &first, UnixMs(at), false).await);
+    }
+    site.flip(&saved[1].blob.objects().next().expect("a part"));
+    first.prune(UnixMs(4)).await.expect("left alone");
+    assert_eq!(snapshot_parts(&site), 4);
+
+    save(&site, &first, UnixMs(4), false).await;
+    first.prune(UnixMs(5)).await.expect("pruned");
+    assert_eq!(snapshot_parts(&site), 3, "three whole ones are newer");
+}
+
+#[tokio::test]
 async fn a_deleted_event_leaves_the_store_and_every_copy_with_its_last_snapshot_and_never_returns() {
     let (site, first) = Site::new().await;
     add_file(&super::treasury(&site, 1), "payouts/1").await.expect("appended");
