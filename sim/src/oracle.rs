@@ -29,6 +29,7 @@ pub mod i16_told;
 pub mod i17_payees;
 pub mod i18_cash;
 pub mod i1_amended;
+pub mod i2_i3_week;
 pub mod i7_nothing_lost;
 pub mod i8_leases;
 pub mod i8_replay;

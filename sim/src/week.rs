@@ -1,11 +1,11 @@
 //! An operator's week: events, amendments, payouts, restores and banks, in an order that the seed draws.
 //!
 //! ```text
-//!   steps -> operator (two treasurers, the users' apps) -> nodes -> outside (wallets, a bank) -> I16 to I18
+//!   steps -> operator (two treasurers, the users' apps) -> nodes -> outside (wallets, a bank) -> oracles
 //! ```
 //! A week is cheap because it has few users, and skips the hours between its steps.
 //!
-//! Invariant: every step is the command line's own code, and the oracles see only what outsiders saw.
+//! Invariant: every step is the command line's own code, and the oracles of money see only what outsiders saw.
 //!
 //! Not here: faults of disks, and of the network except in `straggle`. The other scenarios have those.
 
@@ -36,9 +36,9 @@ use crate::env::storage::{SimStorage, SyncTimes};
 use crate::host::node::Site;
 use crate::host::{BANK, OPERATOR};
 use crate::knobs::{Knobs, Purpose, Scenario, stream};
-use crate::oracle::{Findings, Verdict, holds, i16_told, i17_payees, i18_cash};
+use crate::oracle::{Findings, Verdict, holds, i2_i3_week, i16_told, i17_payees, i18_cash};
 use crate::run_state::RunState;
-use crate::stage;
+use crate::{issue_recorder, stage};
 
 /// Coarser than in other scenarios, which look for races.
 const TICK: Duration = Duration::from_millis(2);
@@ -106,6 +106,7 @@ impl Week {
         let mut tuning = crate::tuning::tuning(&knobs);
         tuning.payer = payer::Tuning { shard_rate: tuning.payer.shard_rate, ..payer::Tuning::default() };
         let state: Arc<RunState> = Arc::default();
+        issue_recorder::record_to(&state);
         let mut sim = stage::simulation(seed, &knobs, TICK);
         let mut sites = BTreeMap::new();
         for (number, id) in (0..).zip(knobs.topology.nodes().into_iter().chain([spare_node()])) {
@@ -164,6 +165,7 @@ impl Week {
         let outside = self.shared.outside.lock();
         let history = &outside.history;
         let mut verdicts = vec![i16_told::check(history), i17_payees::check(history)];
+        verdicts.extend(i2_i3_week::check(history));
         verdicts.extend(i17_payees::check_user_limit(history));
         verdicts.extend(holds::check(history));
         verdicts.extend(i18_cash::check(history).filter(|_| self.shared.diary.lock().ending == Some(Ok(()))));

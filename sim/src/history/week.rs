@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use oracles::invariants::Issue;
+use oracles::invariants::i2_claims::ControlWrite;
 use payment::payout::id::{OrderId, PurseId};
 use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::user::Login;
@@ -70,12 +72,20 @@ pub struct SeenEvent {
     /// The sponsors' orders, by the last amendment that the operator saw come into force.
     pub funded: BTreeMap<BatchId, u64>,
     pub told: BTreeMap<(Login, PacketId), Told>,
+    pub issuing: Vec<SeenIssuing>,
     pub first_lapse_ms: Option<u64>,
     /// The payments that the last catch-up with a statement has listed as unexplained.
     pub unexplained: BTreeMap<Login, u64>,
     /// `None` until the event is finished.
     pub outcome: Option<EventOutcome>,
     pub cash: SeenCash,
+}
+
+/// The records that nodes sealed during one visit of the users, and the claims that the cluster had afterwards.
+#[derive(Clone, Debug)]
+pub struct SeenIssuing {
+    pub issues: Vec<Issue>,
+    pub claims: Vec<(i64, ControlWrite)>,
 }
 
 /// A packet whose open was acknowledged.

@@ -25,6 +25,7 @@ pub fn sound() -> WeekHistory {
         build: BUILD,
         funded: BTreeMap::from([(BatchId(1), 500)]),
         told: BTreeMap::from([((USER, packet(1)), TOLD)]),
+        issuing: Vec::new(),
         first_lapse_ms: None,
         unexplained: BTreeMap::new(),
         outcome: Some(EventOutcome { refunded: 300, purses: BTreeMap::from([(USER, purse)]) }),

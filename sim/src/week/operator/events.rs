@@ -91,6 +91,7 @@ impl Operator {
             build,
             funded: BTreeMap::new(),
             told: BTreeMap::new(),
+            issuing: Vec::new(),
             first_lapse_ms: None,
             unexplained: BTreeMap::new(),
             outcome: None,

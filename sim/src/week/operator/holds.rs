@@ -192,7 +192,7 @@ impl Operator {
     async fn win_and_review(&self, number: usize, suspects: &[Login]) -> Result<Vec<App>> {
         let earlier = self.told_packets(number);
         let first_open = now();
-        let apps = self.shake_all(number).await;
+        let apps = self.shake_all(number).await?;
         let last_open = now();
         let new = &self.told_packets(number) - &earlier;
         self.hold_users(number, HoldStep::Hold, suspects).await?;

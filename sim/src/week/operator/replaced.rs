@@ -57,7 +57,7 @@ impl Operator {
         let Some((mut other, visit)) = self.replaced.take().zip(visit) else { return Ok(None) };
         skip_to(visit).await;
         // Both clusters have these packets.
-        self.events[number].apps = self.shake_all(number).await;
+        self.events[number].apps = self.shake_all(number).await?;
         self.await_logging(Choice::Oldest).await;
         self.stop_treasuries();
         self.swap_clusters(&mut other).await;

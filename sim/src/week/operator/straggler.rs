@@ -33,7 +33,9 @@ impl Operator {
         let is_alone = self.before(Phase::Finished) == [number];
         let Some(visit) = self.next_visit(ALL_RELEASED_PERCENT).filter(|_| is_alone) else { return Ok(None) };
         skip_to(visit).await;
-        let Some((mut session, ticket)) = self.win_unopened(number).await else { return Ok(None) };
+        let won = self.win_unopened(number).await;
+        self.note_issues(number).await?;
+        let Some((mut session, ticket)) = won else { return Ok(None) };
         self.credit(number).boxed_local().await?;
         self.await_nodes().await?;
 

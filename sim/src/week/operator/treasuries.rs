@@ -152,7 +152,7 @@ impl Operator {
     /// Lets users win, and returns the number of their packets. Fails unless a treasury releases them all in time.
     pub(super) async fn win_and_await_treasury(&mut self, number: usize) -> Result<usize> {
         let earlier = self.told_packets(number);
-        self.events[number].apps = self.shake_all(number).await;
+        self.events[number].apps = self.shake_all(number).await?;
         let won = &self.told_packets(number) - &earlier;
         let until_ms = time::elapsed_ms() + RELEASED_WITHIN_MS;
         while let Some(packet) = (&won - &self.released_packets(number).await?).first() {

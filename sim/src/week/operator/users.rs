@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use access_client::wire::{OpenedPacket, Shaken};
 use access_client::{Client, Session};
-use admin::error::Result;
+use admin::error::{Context, ErrorKind, Result};
 use admin::money::support::Support;
 use futures_util::future::join_all;
+use kvsvr::api::WatchEvent;
+use oracles::invariants::i2_claims::ControlWrite;
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use ticket::control::claims_prefix;
 use ticket::id::UserId;
 use ticket::seal::Sealed;
 use ticket::support_code::SupportCode;
@@ -20,7 +23,7 @@ use super::{Done, HOUR, Operator, Phase, broken, skip_to};
 use crate::env::clock::SimClock;
 use crate::env::net::sim_net;
 use crate::env::time;
-use crate::history::week::Told;
+use crate::history::week::{SeenIssuing, Told};
 use crate::week::outside::{Trouble, now};
 
 /// Parts of a slot after which users come.
@@ -70,7 +73,7 @@ impl Operator {
         skip_to(visit).await;
         let number = self.newest();
         let before = self.seen(number).told.clone();
-        self.events[number].apps = self.shake_all(number).await;
+        self.events[number].apps = self.shake_all(number).await?;
         let won = self.seen(number).told.len() - before.len();
         let winner = self.seen(number).told.keys().find(|packet| !before.contains_key(packet)).copied();
         let Some((Login::Number(caller), _)) = winner else { return Ok(None) };
@@ -96,6 +99,7 @@ impl Operator {
         let number = self.newest();
         let apps = self.events[number].apps.iter();
         self.events[number].apps = join_all(apps.map(|app| self.keep_ticket(app.clone()))).await;
+        self.note_issues(number).await?;
         Ok(Some(format!("tickets of event {number}")))
     }
 
@@ -112,8 +116,26 @@ impl Operator {
     }
 
     /// Lets every user shake a few times, and returns their apps afterwards.
-    pub(super) async fn shake_all(&self, number: usize) -> Vec<App> {
-        join_all(self.events[number].apps.iter().map(|app| self.shake(number, app.clone()))).await
+    pub(super) async fn shake_all(&self, number: usize) -> Result<Vec<App>> {
+        let apps = join_all(self.events[number].apps.iter().map(|app| self.shake(number, app.clone()))).await;
+        self.note_issues(number).await.map(|()| apps)
+    }
+
+    /// Moves what nodes have sealed into an event's history, with the claims that must cover it.
+    pub(super) async fn note_issues(&self, number: usize) -> Result<()> {
+        let issues = std::mem::take(&mut self.shared.state.evidence().issues);
+        let treasurer = self.treasurer(self.dir(number))?;
+        let prefix = claims_prefix(self.dir(number).manifest.build);
+        let read = async |_: &_| {
+            let page = treasurer.money().sources().kv.range(prefix.as_bytes()).await;
+            page.context(ErrorKind::Unavailable, "reading the claims")
+        };
+        let mut claims = Vec::new();
+        for pair in self.command(read).await?.pairs {
+            claims.extend(ControlWrite::of(&WatchEvent::Put(pair))?);
+        }
+        self.seen(number).issuing.push(SeenIssuing { issues, claims });
+        Ok(())
     }
 
     pub(super) async fn shake(&self, number: usize, mut app: App) -> App {
