@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
-use admin::api::Accept;
+use admin::api::{Accept, ActivateRequest, EventOutcome};
 use admin::config::{Cluster, all_roles};
 use admin::connection::Connected;
 use admin::error::OpError;
+use admin::http::json_body;
 use node::assembly::{Environment, Running, Tuning};
 use node::process::storage::Storage;
 use plan::{BuildOptions, InstantFile, Placement, Watch};
@@ -20,6 +21,7 @@ use tempfile::TempDir;
 use ticket::sign::SigningKey;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
+use tonic::codegen::http::Method;
 use treasurer::build::{BuildDir, Schedule};
 use treasurer::money::Money;
 use world::clock::ManualClock;
@@ -143,10 +145,12 @@ impl Nodes {
         if is_active {
             let [slot, gap] = [60, 1].map(Duration::from_secs);
             let schedule = Schedule::Compressed { first: machine.now(), slot, gap };
-            build
-                .activate(&connected, schedule, &BTreeSet::from([Accept::Seeded]), false)
-                .await
-                .expect("active");
+            // The treasurer's own step would need a backup store.
+            let accept = BTreeSet::from([Accept::Seeded]);
+            let request = ActivateRequest { event: build.event(schedule), accept, dry_run: false };
+            let body = json_body(&request).expect("JSON");
+            let activated = connected.call_any::<EventOutcome>(|_| false, Method::PUT, "/v1/event", body);
+            activated.await.expect("active");
             sleep(Duration::from_secs(2)).await;
         }
         Nodes { running, net, connected, build, _dir: dir }
