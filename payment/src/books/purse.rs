@@ -326,10 +326,16 @@ impl Purse {
         self.note.as_ref().map(|note| note.kind)
     }
 
-    /// Returns the part of the paid orders that no credit backs, and that is not set off against later ones.
+    /// Returns the most that orders may pay without a credit, and that is not set off against later ones.
     pub fn unbacked(&self) -> Fen {
         let credits = self.release.credits.iter().map(|credit| (credit.slot, credit.amount));
         self.write_off.as_ref().map_or(Fen::ZERO, |write_off| write_off.unbacked(credits))
+    }
+
+    /// Returns the part of the paid orders that no credit backs. A payment that has come back is none of them.
+    pub fn written_off(&self) -> Fen {
+        let paid = self.orders.iter().filter(|order| order.state == OrderState::Paid);
+        self.unbacked().min(money::sum(paid.map(|order| order.amount)).unwrap_or(Fen::MAX))
     }
 
     /// Returns true if finance has signed the credits, and the write-off if there is one.

@@ -241,7 +241,10 @@ async fn a_payment_for_an_unknown_packet_counts_against_that_packet_and_no_later
     assert!(fixture.catch_up().await.expect("written off").unexplained.is_empty());
     let written_off = fixture.purse(1).await;
     assert!(written_off.is_signed_by(&key().verifying_key()));
-    assert_eq!(written_off.unbacked(), unknown);
+    assert_eq!(written_off.written_off(), unknown);
+    let mut returned = written_off.clone();
+    returned.orders[0].state = OrderState::Refused;
+    assert_eq!(returned.written_off(), Fen::ZERO, "the payment has come back");
     assert_eq!(written_off.sums().owed, fixture.worth(&[LATER]));
 
     release(&fixture.new, &fixture.releaser(), &[(1, SECOND)]).await;

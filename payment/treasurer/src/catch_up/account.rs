@@ -202,7 +202,7 @@ impl Account {
     pub(super) async fn add_books(&mut self, kv: &dyn Kv) -> Result<()> {
         let mut purses = Purses::new(kv, self.build);
         while let Some(page) = purses.next_page().await.map_err(RecoverError::from)? {
-            let unbacked = |purse: &Purse| UserSum { user_id: purse.release.login, fen: purse.unbacked() };
+            let unbacked = |purse: &Purse| UserSum { user_id: purse.release.login, fen: purse.written_off() };
             self.written_off.extend(page.iter().map(unbacked).filter(|sum| !sum.fen.is_zero()));
         }
         self.written_off.sort_by_key(|sum| sum.user_id);

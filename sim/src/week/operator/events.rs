@@ -257,7 +257,7 @@ impl Operator {
             let packets = purse.release.credits.iter().map(|credit| credit.packet).collect();
             let unpaid = sums.owed.get() + sums.sending.get() + sums.lapsed.get();
             let shown =
-                ShownPurse { packets, paid: sums.paid.get(), unpaid, written_off: purse.unbacked().get() };
+                ShownPurse { packets, paid: sums.paid.get(), unpaid, written_off: purse.written_off().get() };
             outcome.purses.insert(purse.release.login, shown);
         }
         self.seen(number).outcome = Some(outcome);
