@@ -98,6 +98,14 @@ fn deleting_an_event_lets_no_user_exceed_the_daily_limit() {
 }
 
 #[test]
+#[ignore = "long: plays one more week"]
+fn an_export_that_is_killed_as_its_file_appears_reaches_the_bank_once() {
+    let (out, said) = run(&format!("{PROGRAM} run --scenario week --seed 1799459496 -o json"), 0);
+    let summary: Value = serde_json::from_str(&out).expect("JSON");
+    assert!(summary["faults"]["commands-killed"].as_u64() > Some(0), "{said}");
+}
+
+#[test]
 fn a_drawn_week_gives_the_same_trace_twice() {
     run(&format!("{PROGRAM} meta --scenario week"), 0);
 }

@@ -89,7 +89,10 @@ impl Unpaid {
             Unpaid::Held => "Their winners are on hold: free them, or let the money lapse. To list them, run",
             Unpaid::Withdrawals => "Their winners have yet to withdraw them. To list those, run",
             Unpaid::Export => "They have to be paid by a bank file. To write it, run",
-            Unpaid::BankAnswer => "They wait for the bank. Save its answer as result.xlsx, and run",
+            Unpaid::BankAnswer => {
+                "They wait for the bank. If it never got the file, see `hongbao payout export --help` for --again. \
+                 Otherwise save its answer as result.xlsx, and run"
+            }
             Unpaid::OpenOrders => {
                 "Some orders are still open. Wait until a day after the deadline. To list them, run"
             }

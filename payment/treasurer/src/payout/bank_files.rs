@@ -1,10 +1,10 @@
 //! Numbers the files for a bank, and keeps each with the build's records so that it can be written again.
 //!
 //! ```text
-//!   entry "export" --> orders --> bank-files/<time> --> entry "bank file" --> copy to --out
+//!   entry "export" --> orders --> bank-files/<time>, marked --> entry "bank file" --> mark removed --> copy to --out
 //! ```
-//! Invariant: a file leaves the build directory only after its entry is in the cash book. So an export that fails
-//! before that entry has told no bank of its orders, and one that fails after it can be completed from the directory.
+//! Invariants: a file leaves the records only after its entry is in the cash book, and its mark is gone. So an export
+//! that fails while the mark stays has told no bank of its orders, and any other copy needs an approval.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -214,13 +214,15 @@ impl PayoutSession<'_> {
     pub(super) async fn deliver(&self, kept: &Path, out: &Path, key: &SigningKey) -> Result<Digest> {
         let disk = &*self.build.disk;
         let bytes = disk.read(kept).context(ErrorKind::Other, format_args!("reading {}", kept.display()))?;
-        disk.publish(out, &bytes).context(ErrorKind::Other, format_args!("writing {}", out.display()))?;
-        let digest = seal::sign(disk, out, key)?;
-        if let Err(error) = self.build.records.remove_note(&undelivered_mark(digest)).await {
-            // While the mark stays, the file is given out again without an approval.
-            disk.remove(out).context(ErrorKind::Other, format_args!("{error}; delete {}", out.display()))?;
-            return Err(error.into());
-        }
+        let digest = seal::digest(disk, kept)?;
+        let writing = format!("writing {}", out.display());
+        let mut draft = disk.draft(out).context(ErrorKind::Other, &writing)?;
+        draft.append(&bytes).context(ErrorKind::Other, &writing)?;
+        seal::sign(disk, out, digest, key)?;
+        // While the mark stays, the file is given out again without an approval.
+        self.build.records.remove_note(&undelivered_mark(digest)).await?;
+        let lost = format!("{writing} (see `hongbao payout export --help` for --again)");
+        draft.publish().context(ErrorKind::Other, lost)?;
         Ok(digest)
     }
 

@@ -13,13 +13,11 @@ pub(super) fn digest(disk: &dyn Disk, file: &Path) -> Result<Digest> {
     signature::digest(disk, file).context(ErrorKind::NotFound, format_args!("reading {}", file.display()))
 }
 
-/// Signs a file, and returns its digest.
-pub(super) fn sign(disk: &dyn Disk, file: &Path, key: &SigningKey) -> Result<Digest> {
-    let digest = digest(disk, file)?;
+/// Writes the signature of a file that has this digest, or is about to get it.
+pub(super) fn sign(disk: &dyn Disk, file: &Path, digest: Digest, key: &SigningKey) -> Result<()> {
     let beside = signature_path(file);
     let written = disk.publish(&beside, format!("{}\n", signature::sign(digest, key)).as_bytes());
-    written.context(ErrorKind::Other, format_args!("writing {}", beside.display()))?;
-    Ok(digest)
+    written.context(ErrorKind::Other, format_args!("writing {}", beside.display()))
 }
 
 /// Returns the digest of a file. `Unverified` unless the signature beside it is the key's.
@@ -63,7 +61,8 @@ mod tests {
         let public = key.verifying_key();
         check_replaceable(&RealDisk, &file, &public).expect("there is no file");
         std::fs::write(&file, "ada,100").expect("written");
-        let digest = sign(&RealDisk, &file, &key).expect("signed");
+        let digest = digest(&RealDisk, &file).expect("readable");
+        sign(&RealDisk, &file, digest, &key).expect("signed");
         assert_eq!(check(&RealDisk, &file, &public).expect("as signed"), digest);
         check_replaceable(&RealDisk, &file, &public).expect("as signed");
         std::fs::write(&file, "eve,100").expect("altered");

@@ -221,7 +221,9 @@ impl Operator {
 
     /// Imports the bank's answers or, if there are none, what finance can find out about the open orders.
     async fn import_as_advised(&mut self, number: usize) -> Result<Then> {
-        if self.import(number).await?.is_some() {
+        if self.import(number).await?.is_some()
+            || self.export_lost_file(number).boxed_local().await?.is_some()
+        {
             return Ok(Then::AskAgain);
         }
         self.book_unfiled_orders(number).await?;

@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
+use futures_util::FutureExt;
 use payment::payout::file::export::Listed;
 use payment::payout::id::OrderId;
+use payment::payout::purse::Purse;
 use ticket::money::Fen;
 use ticket::user::Login;
 use treasurer::payout::export::{OrderFile, bounds};
@@ -57,6 +59,28 @@ impl Operator {
         let lines = self.empty_outbox(number)?;
         let words = self.give_to_bank(number, &lines);
         exported.map(|()| words)
+    }
+
+    /// Fetches the newest bank file if the bank has never got it, because its export was killed at the last moment.
+    pub(super) async fn export_lost_file(&mut self, number: usize) -> Done {
+        let treasurer = self.treasurer(self.dir(number))?;
+        let book = self.command(async |_| treasurer.cash_book().await).await?;
+        let Some(file) = book.bank_files().last() else { return Ok(None) };
+        let purses = self.purses(number).await?;
+        let mut open = purses.iter().filter(|purse| purse.hold.is_none()).filter_map(Purse::open_order);
+        let times = file.made_ms[0]..=file.made_ms[1];
+        if !open.any(|(id, order)| {
+            order.by_file && times.contains(&order.made_ms) && !self.outside().filed.contains(&id)
+        }) {
+            return Ok(None);
+        }
+        self.shared.state.happened("lost-files-fetched");
+        match self.export_as_advised(number, Some(file.number)).boxed_local().await {
+            Err(refusal) if matches!(refusal.reason(), Some(Reason::BankFileOutdated { .. })) => {
+                self.export(number).await
+            }
+            fetched => fetched,
+        }
     }
 
     async fn export_once(
