@@ -3,6 +3,7 @@
 mod amended_event;
 mod amendments;
 mod archive;
+mod balances;
 mod cash;
 mod cells;
 mod demo;

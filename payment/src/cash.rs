@@ -3,7 +3,7 @@
 //! ```text
 //!   hongbao/cash/<build>/way/<number>                        the launch writes number 0
 //!   hongbao/cash/<build>/paid-by-hand
-//!   hongbao/cash/<build>/transferred/<sponsor>/<digest of the reference>
+//!   hongbao/cash/<build>/transferred/<sponsor>/<digest of the reference>     only version 0.4.0 wrote these two
 //!   hongbao/cash/<build>/taken-back/<sponsor>/<digest of the reference>
 //!   hongbao/cash/<build>/omitted/<time of the export>
 //!   hongbao/cash/<build>/unnumbered-file/<time>
@@ -14,10 +14,11 @@
 //! ```
 //! Invariant: each entry has a key of its own and is written once, so entries are only added.
 //!
-//! Not here: who may add an entry (crate `node`), and the copy in the backup store (crate `treasurer`).
+//! Not here: the sponsors' money, which outlasts a build (`balance`), who may add an entry (crate `node`), and the copy in the backup store (crate `treasurer`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
@@ -30,10 +31,11 @@ use world::mutant::{Mutant, armed};
 
 use crate::payout::id::OrderId;
 use crate::payout::mandate::Scope;
-use crate::payout::settings::Backend;
+use crate::payout::settings::{Backend, DAY};
 use crate::refund::Shares;
 
-pub const REFERENCE_CHARS_MAX: usize = 100;
+/// Time after an export in which a bank pays the file, and returns what it cannot deliver.
+const RETURNED_WITHIN: Duration = DAY.saturating_mul(10);
 /// The name of the one entry about winners who were paid by hand.
 pub const PAID_BY_HAND: &str = "paid-by-hand";
 
@@ -76,7 +78,7 @@ impl fmt::Display for Way {
     }
 }
 
-/// A part of what is due to a sponsor that is no longer due.
+/// A sum that treasurers book for a sponsor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefundPart {
     pub sponsor_id: u32,
@@ -114,6 +116,10 @@ pub enum Fact {
     Transferred(RefundPart),
     /// A deposit was booked, and never arrived.
     TakenBack(RefundPart),
+    /// The transfer with this reference was booked wrongly, or has come back.
+    Reversed(RefundPart),
+    /// The balance of an event that an earlier version launched is at the bank.
+    Confirmed(RefundPart),
     /// An export is about to store orders that have this time.
     Export {
         made_ms: UnixMs,
@@ -149,6 +155,8 @@ impl Fact {
             Fact::PaidByHand { .. } => PAID_BY_HAND.to_owned(),
             Fact::Transferred(refund_part) => of("transferred", refund_part),
             Fact::TakenBack(refund_part) => of("taken-back", refund_part),
+            Fact::Reversed(refund_part) => of("reversed", refund_part),
+            Fact::Confirmed(refund_part) => of("confirmed", refund_part),
             Fact::Export { made_ms } => format!("export/{}", made_ms.0),
             Fact::BankFile(file) => format!("file/{:010}", file.number),
             Fact::Omitted { made_ms, .. } => format!("omitted/{}", made_ms.0),
@@ -160,7 +168,10 @@ impl Fact {
 
     pub fn refund_part(&self) -> Option<&RefundPart> {
         match self {
-            Fact::Transferred(refund_part) | Fact::TakenBack(refund_part) => Some(refund_part),
+            Fact::Transferred(part)
+            | Fact::TakenBack(part)
+            | Fact::Reversed(part)
+            | Fact::Confirmed(part) => Some(part),
             _ => None,
         }
     }
@@ -191,15 +202,6 @@ pub struct Entry {
 /// The entries of one build, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CashBook(BTreeMap<String, Entry>);
-
-/// One sponsor's money that goes back.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Returns {
-    pub transferred_fen: Fen,
-    pub taken_back_fen: Fen,
-    /// Refunded and lapsed money, without the other two.
-    pub due_fen: Fen,
-}
 
 impl CashBook {
     pub async fn read(kv: &dyn Kv, build: BuildId) -> Result<CashBook, KvError> {
@@ -320,24 +322,10 @@ impl CashBook {
         omitted.into_iter().flatten().copied().collect()
     }
 
-    /// Returns what is left of `returned`, the refunded and lapsed money of one sponsor or, without one, of all.
-    pub fn returns(&self, sponsor_id: Option<u32>, returned: Fen) -> Returns {
-        let mut returns = Returns { due_fen: returned, ..Returns::default() };
-        for Entry { fact, .. } in self.0.values() {
-            let is_own = |refund_part: &&RefundPart| sponsor_id.is_none_or(|id| id == refund_part.sponsor_id);
-            let Some(RefundPart { fen, .. }) = fact.refund_part().filter(is_own) else { continue };
-            let sum = match fact {
-                Fact::Transferred(_) => &mut returns.transferred_fen,
-                _ => &mut returns.taken_back_fen,
-            };
-            *sum = sum.checked_add(*fen).unwrap_or(Fen::MAX);
-            if armed(Mutant::TransferForgotten) {
-                continue;
-            }
-            // A restore can bring back books in which less was refunded.
-            returns.due_fen = returns.due_fen.checked_sub(*fen).unwrap_or_default();
-        }
-        returns
+    /// Returns the time until which a payment can come back, if the payouts have this deadline.
+    pub fn returns_until(&self, deadline_ms: UnixMs) -> UnixMs {
+        let last_file = self.bank_files().last().and_then(|file| self.booked_ms(&Fact::BankFile(file)));
+        last_file.map_or(deadline_ms, |at| at.plus(RETURNED_WITHIN).max(deadline_ms))
     }
 }
 
@@ -349,7 +337,7 @@ pub fn returned(shares: &Shares) -> Fen {
 
 #[cfg(test)]
 mod tests {
-    use ticket::control::{FORMAT, encode};
+    use ticket::control::encode;
 
     use super::*;
 
@@ -384,12 +372,6 @@ mod tests {
     }
 
     #[test]
-    fn what_is_transferred_or_taken_back_is_no_longer_due_to_its_sponsor() {
-        let due = |sponsor_id| book(&SAMPLES).returns(sponsor_id, Fen::new(1_000)).due_fen.get();
-        assert_eq!([Some(7), Some(8), None].map(due), [650, 1_000, 650]);
-    }
-
-    #[test]
     fn orders_are_unwritten_until_any_later_file_or_restore() {
         let export = r#"{"format":1,"booked_ms":11,"export":{"made_ms":10}}"#;
         let file_at = |booked_ms: u64| {
@@ -405,13 +387,5 @@ mod tests {
         let of_0_3_0 = r#"{"format":1,"booked_ms":12,"unnumbered_file":{"at_ms":12}}"#;
         assert_eq!(book(&[of_0_3_0, export]).unwritten_orders(None), [].into());
         assert_eq!(book(&[export]).unwritten_orders(Some(UnixMs(12))), [].into());
-    }
-
-    #[test]
-    fn a_reference_counts_once() {
-        let mut book = book(&SAMPLES[3..4]);
-        let again = RefundPart { sponsor_id: 7, fen: Fen::new(1), reference: "T-1".to_owned() };
-        book.add(Entry { format: FORMAT, booked_ms: UnixMs(9), fact: Fact::Transferred(again) });
-        assert_eq!(book.returns(Some(7), Fen::new(1_000)).transferred_fen.get(), 300);
     }
 }

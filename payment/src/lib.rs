@@ -8,6 +8,7 @@
 
 pub mod amended;
 pub mod archive;
+pub mod balance;
 pub mod books;
 mod bulk;
 pub mod cash;

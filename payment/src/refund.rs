@@ -34,7 +34,7 @@ use crate::ledger::{Account, AccountKind, Ledger};
 use crate::row::{Row, RowState};
 
 pub use payouts::Payouts;
-pub use statement::{Shares, SponsorShares, Statement, check_purses, statement};
+pub use statement::{Shares, SponsorShares, Statement, check_purses, spent, statement};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Outlook {

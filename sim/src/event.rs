@@ -5,6 +5,7 @@
 //!
 //! Invariant: every byte follows from the seed, and none depends on the temporary directory's name.
 
+pub(crate) mod deposits;
 pub mod terms;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,13 +59,29 @@ pub struct Minted {
 impl Minted {
     /// Mints the event of a seed with the production planner.
     pub fn mint(seed: u64, knobs: &Knobs, nodes: &[NodeId]) -> Result<Minted, OpError> {
-        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, nodes))
+        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, nodes, 0))
     }
 
-    fn mint_in(dir: &Path, seed: u64, knobs: &Knobs, nodes: &[NodeId]) -> Result<Minted, OpError> {
+    /// Mints a further event during a run.
+    pub(crate) fn mint_later(seed: u64, knobs: &Knobs, elapsed_ms: u64) -> Result<Minted, OpError> {
+        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, &[], elapsed_ms))
+    }
+
+    fn mint_in(
+        dir: &Path,
+        seed: u64,
+        knobs: &Knobs,
+        nodes: &[NodeId],
+        elapsed_ms: u64,
+    ) -> Result<Minted, OpError> {
         let at = |name: &str| dir.join(name);
         fs::write(at("budget.csv"), budget(knobs)).context(ErrorKind::Other, "writing the budget")?;
-        fs::write(at("script.toml"), script(knobs)).context(ErrorKind::Other, "writing the script")?;
+        let mut deposits = deposits::Deposits::default();
+        if knobs.own_event.is_none() {
+            deposits.top_up(terms(knobs)?.totals_fen(), &format!("{seed:x}"), elapsed_ms);
+        }
+        fs::write(at("script.toml"), deposits.listed_in(script(knobs)))
+            .context(ErrorKind::Other, "writing the script")?;
         let options = BuildOptions {
             budget: at("budget.csv"),
             script: at("script.toml"),

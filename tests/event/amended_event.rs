@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use admin::text::local_time;
 use serde_json::{Value, json};
+use tests::event::deposit;
 use tests::{Background, DevCluster, NODES, Ran, TOO_LATE, eventually, here, path, program, run};
 use world::Clock;
 use world::clock::SystemClock;
@@ -93,7 +94,8 @@ impl AmendedEvent {
             next_user: FIRST_PASSER_BY,
         };
         let script = event.file("script.toml");
-        fs::write(&script, SCRIPT).expect("written");
+        let deposits = sponsors.iter().map(|it| deposit(it.id, it.fen, it.name));
+        fs::write(&script, SCRIPT.to_owned() + &deposits.collect::<String>()).expect("written");
         let inputs = format!("--budget {} --script {script}", event.budget(sponsors));
         let line = format!("plan build {inputs} --scheme A --out {}", path(&event.build));
         run(Command::new(program()).args(line.split(' '))).expect(0);
@@ -128,6 +130,14 @@ impl AmendedEvent {
         }
         let file = self.file("budget.csv");
         fs::write(&file, text).expect("written");
+        file
+    }
+
+    /// Adds a sponsor's deposit to the script, and returns its path.
+    fn script_with(&self, sponsor: Sponsor) -> String {
+        let file = self.file("script.toml");
+        let script = fs::read_to_string(&file).expect("a script");
+        fs::write(&file, script + &deposit(sponsor.id, sponsor.fen, sponsor.name)).expect("written");
         file
     }
 
@@ -252,7 +262,10 @@ impl AmendedEvent {
         self.end_slot();
 
         let all = [STAYS, IS_STOPPED, JOINS];
-        self.prepare("with-dune", &format!("--budget {} --carry-over", self.budget(&all)));
+        self.prepare(
+            "with-dune",
+            &format!("--budget {} --script {} --carry-over", self.budget(&all), self.script_with(JOINS)),
+        );
         self.put_in_force();
         self.begin_slot("second");
         self.crowd_plays(&all);
@@ -395,7 +408,7 @@ fn the_follower_finds_the_new_plan_in_the_store() {
 }
 
 #[test]
-fn an_amendment_that_was_taken_back_leaves_nothing_in_the_ledger_or_the_report() {
+fn an_amendment_that_was_taken_back_leaves_only_its_deposit_in_the_ledger() {
     let mut event = AmendedEvent::activate(&[STAYS]);
     let original = event.build.clone();
     let ledger = |event: &AmendedEvent| {
@@ -403,8 +416,10 @@ fn an_amendment_that_was_taken_back_leaves_nothing_in_the_ledger_or_the_report()
         event.cluster.types(&format!("export ledger --build BUILD --out {file}"), &original).expect(0);
         fs::read_to_string(file).expect("a ledger")
     };
-    let before = ledger(&event);
-    event.prepare("with-dune", &format!("--budget {}", event.budget(&[STAYS, JOINS])));
+    event.prepare(
+        "with-dune",
+        &format!("--budget {} --script {}", event.budget(&[STAYS, JOINS]), event.script_with(JOINS)),
+    );
     event
         .types("reconcile run --build BUILD -o json")
         .fails(4, "not_in_force")
@@ -413,7 +428,10 @@ fn an_amendment_that_was_taken_back_leaves_nothing_in_the_ledger_or_the_report()
     event.types("deploy amend --build BUILD --undo --yes").expect(0);
     event.types("reconcile run --build BUILD").says(4, &["taken back", path(&original)]);
 
-    assert_eq!(ledger(&event), before);
+    let ledger = ledger(&event);
+    assert!(!ledger.contains("Batch4"), "{ledger}");
+    let owed = format!("Sponsor4:Balance  -{} CNY", yuan(JOINS.fen));
+    assert!(ledger.contains(&owed), "{ledger}");
     let report = event.cluster.types("reconcile run --build BUILD", &original).expect(0).out;
     assert!(!report.contains(JOINS.name), "{report}");
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use admin::text::local_time;
 use serde_json::Value;
-use tests::event::{ORDER, build};
+use tests::event::{ORDER, build, deposit};
 use tests::people::People;
 use tests::{DevCluster, Ran, TOO_LATE, eventually, hongbao, path};
 use world::Clock;
@@ -37,6 +37,18 @@ fn with_budget(original: &Path, name: &str, orders: &str) -> (String, PathBuf) {
     let budget = out.with_extension("csv");
     std::fs::write(&budget, format!("{HEADER}\n{orders}")).expect("written");
     (format!("--build {} --budget {} --out {}", path(original), path(&budget), path(&out)), out)
+}
+
+/// Does the same for a budget that lowers a total. It lists the deposits of the sponsors 1 and 2, in fen.
+fn with_less(original: &Path, name: &str, orders: &str, fen: [u64; 2]) -> (String, PathBuf) {
+    let (options, out) = with_budget(original, name, orders);
+    let mut text = std::fs::read_to_string(original.join("script.toml")).expect("a script");
+    text.extend(
+        (1..).zip(fen).filter(|(_, fen)| *fen > 0).map(|(id, fen)| deposit(id, fen, &format!("B-{id}"))),
+    );
+    let script = out.with_extension("toml");
+    std::fs::write(&script, text).expect("written");
+    (format!("{options} --script {}", path(&script)), out)
 }
 
 fn start_soon(cluster: &DevCluster, slot: &str) -> Ran {
@@ -107,7 +119,7 @@ fn a_zone_that_missed_the_switch_issues_nothing_from_the_replaced_plan() {
     cluster.stop_treasury();
     let original = pushed(&cluster);
     cluster.types("deploy activate --build BUILD --start-in 3600 --slot 600 --yes", &original).expect(0);
-    let (options, amended) = with_budget(&original, "amended", LATECOMER);
+    let (options, amended) = with_less(&original, "amended", LATECOMER, [600_000, 1_200_000]);
     let (rival_options, rival) = with_budget(&original, "rival", &format!("{ORDER}{LATECOMER}"));
     cluster.run(&format!("plan amend {rival_options}")).expect(0);
     cluster.types("deploy amend --build BUILD --yes", &rival).says(7, &["hongbao deploy push --build"]);
@@ -177,7 +189,7 @@ fn an_amended_event_takes_a_new_node_and_its_tickets_outlive_it() {
     let mut cluster = DevCluster::up_without_payouts();
     let original = pushed(&cluster);
     cluster.types("deploy activate --build BUILD --start-in 3600 --slot 600 --yes", &original).expect(0);
-    let (options, amended) = with_budget(&original, "amended", LATECOMER);
+    let (options, amended) = with_less(&original, "amended", LATECOMER, [600_000, 1_200_000]);
     cluster.run(&format!("deploy amend {options} --yes")).expect(0);
 
     cluster.add_node(&format!("a2 --build {}", path(&original)));

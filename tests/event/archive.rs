@@ -11,6 +11,7 @@ use tests::{DevCluster, NODES, Ran, eventually, hongbao, path};
 use world::Clock;
 use world::clock::SystemClock;
 
+const DELETE: &str = "event delete --archive FILE --yes --accept balance --accept returns --reason test";
 const SMALL_ORDER: &str = "1,1,Aurora Soda,ESC-1,logo,300,600.00,0.50,5.00,lucky,,2016-01-25\n";
 const LATE_ORDER: &str = "2,2,Late Tea,ESC-2,logo,40,100.00,0.50,5.00,lucky,,2016-01-25\n";
 const LARGE_ORDER: &str = "1,1,Aurora Soda,ESC-1,logo,100000,200000.00,0.50,5.00,lucky,,2016-01-25\n";
@@ -93,7 +94,7 @@ impl Event {
     /// Deletes the event, and waits until every node has freed its disk.
     fn delete(&self, cluster: &DevCluster) {
         eventually("every node has freed its disk", || {
-            let deleted = self.run(cluster, "event delete --archive FILE --yes -o json").expect(0).json();
+            let deleted = self.run(cluster, &format!("{DELETE} -o json")).expect(0).json();
             (deleted["nodes"]["freed"] == json!(NODES)).then_some(())
         });
     }
@@ -165,7 +166,7 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
     second.until_done(&cluster, "reconcile run");
 
     cluster.kill("c1");
-    let deleted = first.until_done(&cluster, "event delete --archive FILE --yes -o json").json();
+    let deleted = first.until_done(&cluster, &format!("{DELETE} -o json")).json();
     assert_eq!(deleted["nodes"]["absent"], json!(["c1"]));
     assert!(!files_with(&cluster, "c1", "no path", &first.winners()).is_empty(), "names can be found");
     cluster.up_again();
@@ -187,7 +188,7 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
     // The running event has lost nothing, and reconciles although the queue's counts include the first.
     cluster.win_and_open("c1", "c1", &second.session(&cluster, "late"));
     let second_build = second.finish(&cluster);
-    let begun = second.run(&cluster, "event delete --archive FILE --yes --wait 0 -o json").json();
+    let begun = second.run(&cluster, &format!("{DELETE} --wait 0 -o json")).json();
     assert_eq!((&begun["changed"], &begun["totals"]["packets"]), (&json!(true), &json!(4)));
     NODES.into_iter().for_each(|node| cluster.kill(node));
     cluster.up_again();
@@ -210,7 +211,7 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
     let workdir = tempfile::tempdir().expect("a directory");
     let mut people = People { cluster: DevCluster::up() };
     let event = Event::begin(&people.cluster, workdir.path(), "gala", SMALL_ORDER);
-    let delete = event.line("event delete --archive FILE --yes");
+    let delete = event.line(DELETE);
     event.refund(&people.cluster);
     event.run(&people.cluster, "event archive --out FILE").expect(0);
     people
@@ -218,10 +219,7 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
         .run(&format!("{delete} -o json"))
         .fails(7, "credits_unreleased")
         .says(7, &["--accept unreleased"]);
-    people
-        .cluster
-        .run(&format!("{delete} --accept unreleased --reason cash --dry-run"))
-        .says(0, &["would delete"]);
+    people.cluster.run(&format!("{delete} --accept unreleased --dry-run")).says(0, &["would delete"]);
     event.pay(&people.cluster);
     people
         .cluster
@@ -254,7 +252,7 @@ fn under_a_users_daily_limit_a_deletion_waits_for_midnight_unless_two_treasurers
     people.add(None, "ada", "treasurer", None);
     people.add(None, "bob", "treasurer", Some("ada"));
 
-    let delete = event.line("event delete --archive FILE --yes");
+    let delete = event.line(DELETE);
     let early = people.types("ada", &format!("{delete} --dry-run -o json"));
     // Midnight may pass during the test.
     if today() == paid_on {
@@ -262,7 +260,7 @@ fn under_a_users_daily_limit_a_deletion_waits_for_midnight_unless_two_treasurers
             .fails(7, "paid_today")
             .says(7, &["limit of 20.00 yuan", "00:00:00 +08:00", "--accept daily_limit"]);
     }
-    let accepting = format!("{delete} --accept daily_limit --reason last-event");
+    let accepting = format!("{delete} --accept daily_limit");
     let asked = people.types("ada", &accepting).says(7, &["no longer count against users' daily limit"]);
     people.approve("bob", &asked);
     people.types("ada", &accepting).says(0, &["is deleted"]);

@@ -10,6 +10,7 @@ use admin::text::local_time;
 use serde_json::Value;
 use tests::people::{People, approval_id};
 use tests::{Background, DevCluster, eventually, path, program, run};
+use ticket::money::Fen;
 use world::Clock;
 use world::clock::SystemClock;
 
@@ -26,7 +27,7 @@ impl Desk {
     }
 
     /// Gives sponsor 1 two rows of these yuan, in packets of 2 yuan.
-    fn write_rows(&self, yuan: [u64; 2]) {
+    pub fn write_rows(&self, yuan: [u64; 2]) {
         let budget = fs::read_to_string(self.file("gala.csv")).expect("a budget");
         let mut text = format!("{}\n", budget.lines().next().expect("a header"));
         for (batch, yuan) in (1..).zip(yuan) {
@@ -52,12 +53,12 @@ impl Desk {
         assert!(screen().contains("storing the orders"), "{}", screen());
     }
 
-    fn sponsor(&self) -> Value {
+    pub fn sponsor(&self) -> Value {
         self.json("refund show --build build")["sponsors"][0].take()
     }
 
     /// Has beancount check the ledger, and that the event's cash and the sponsor's refunds are these fen.
-    fn check_ledger(&self, cash_fen: u64, due_fen: u64) {
+    pub fn check_ledger(&self, cash_fen: u64, due_fen: u64) {
         self.types("export ledger --build build --out ledger.beancount").expect(0);
         let file = self.file("ledger.beancount");
         let ledger = fs::read_to_string(&file).expect("a ledger");
@@ -67,7 +68,7 @@ impl Desk {
             amounts.map(|(_, yuan)| yuan.trim().replace('.', "").parse::<i64>().expect("an amount")).sum()
         };
         assert_eq!(sum(":Cash"), cash_fen.cast_signed(), "{ledger}");
-        assert_eq!(sum(":Refund"), -due_fen.cast_signed(), "{ledger}");
+        assert_eq!(sum(":Refund") + sum(":Balance"), -due_fen.cast_signed(), "{ledger}");
         run(beancount("bean-check").arg("--no-cache").arg(file)).expect(0);
     }
 
@@ -96,6 +97,8 @@ fn beancount_finds_each_sponsors_account_of_a_week_at_what_the_statements_say() 
     let mut desk = Desk::at(DevCluster::up_without_payouts());
     desk.write_rows([100, 100]);
     desk.add_sponsor(3);
+    desk.list_deposit(1, 200, "A-1");
+    desk.list_deposit(3, 20, "A-3");
     desk.types(LAUNCH).expect(0);
     desk.win(1);
     desk.types(&format!("{FINISH} --grace 0")).expect(0);
@@ -104,6 +107,8 @@ fn beancount_finds_each_sponsors_account_of_a_week_at_what_the_statements_say() 
 
     desk.cluster.reconfigure("[[node]]", BY_FILE);
     desk.rename_event("next");
+    desk.list_deposit(1, 220, "B-1");
+    desk.list_deposit(3, 20, "B-3");
     desk.types(&LAUNCH.replace("--build build", "--build next")).expect(0);
     desk.write_rows([60, 160]);
     desk.add_sponsor(3);
@@ -145,7 +150,7 @@ fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
     let moves = serde_json::json!([{ "sponsor_id": 1, "from": 1, "to": 2, "amount_fen": 4_000 }]);
     assert_eq!(manifest["amendments"][0]["changes"]["moves"], moves);
     let won = desk.win(1);
-    desk.types(&format!("{TRANSFER} T-1 -o json")).fails(7, "event_not_ended");
+    desk.types(&format!("{TRANSFER} T-1 --yuan 1 -o json")).fails(7, "event_not_ended");
 
     desk.types(&format!("{FINISH} --grace 0")).expect(6);
     assert!(desk.file("closing/statements/sponsor-1.html").exists());
@@ -160,9 +165,10 @@ fn a_sponsor_gets_back_what_he_paid_in_less_what_winners_kept_and_only_once() {
 
     desk.types(&format!("{TRANSFER} T-1 --yuan 200 -o json")).fails(7, "exceeds_due");
     desk.types("refund take-back --build build --sponsor 1 --yuan 50 --reference M-1 --yes").expect(0);
-    assert_eq!(desk.json(&format!("{TRANSFER} T-1"))["entry"]["transferred"]["fen"], due - 5_000);
-    assert_eq!(desk.json(&format!("{TRANSFER} T-1"))["changed"], false);
-    desk.types(&format!("{TRANSFER} T-2 -o json")).fails(7, "exceeds_due").says(7, &["0.00 yuan"]);
+    let transfer = format!("{TRANSFER} T-1 --yuan {}", Fen::new(due - 5_000));
+    assert_eq!(desk.json(&transfer)["changed"], true);
+    assert_eq!(desk.json(&transfer)["changed"], false);
+    desk.types(&format!("{TRANSFER} T-2 --yuan 1 -o json")).fails(7, "exceeds_due").says(7, &["0.00 yuan"]);
     desk.check_ledger(0, 0);
     let statement = desk.json("export statement --build build --out statements")["sponsors"][0].take();
     assert_eq!(statement["due_fen"], 0, "{statement}");
@@ -272,8 +278,8 @@ fn a_back_end_that_comes_later_never_pays_winners_whom_finance_was_told_to_pay()
     desk.types("payout reroute --build build --yes -o json").fails(7, "other_way");
     desk.types(FINISH).says(0, &["No winner is left to pay"]);
     desk.types("export winners --build build --out again.csv").says(0, &["Do not pay from this list"]);
-    let delete = "event delete --build build --archive closing/gala.hba --dry-run";
-    assert!(desk.types(delete).expect(0).err.contains("not booked as transferred"));
+    desk.types("event delete --build build --archive closing/gala.hba --dry-run -o json")
+        .fails(7, "refunds_due");
     assert_eq!(desk.json("payout resume --yes")["builds"], serde_json::json!([]));
     desk.check_ledger(600_000 - won, 600_000 - won);
     let today = local_time(SystemClock::default().now(), "Asia/Shanghai");

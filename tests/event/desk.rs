@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 use tests::event::ORDER;
 use tests::{DevCluster, Ran, eventually, path, program, run};
+use ticket::money::Fen;
 
 pub const LAUNCH: &str =
     "event launch --budget gala.csv --script gala.toml --build build --start-in 0 --slot 600 --yes";
@@ -67,6 +68,21 @@ impl Desk {
         let order = format!("{id},{id},Sponsor {id},ESC-{id},logo,10,20.00,,,fixed,,2016-01-25\n");
         let budget = fs::read_to_string(self.file("gala.csv")).expect("a budget");
         fs::write(self.file("gala.csv"), budget + &order).expect("written");
+    }
+
+    /// Lists a sponsor's payment in the script.
+    pub fn list_deposit(&self, sponsor_id: u64, yuan: u64, reference: &str) {
+        let table = tests::event::deposit(sponsor_id, yuan * 100, reference);
+        let script = fs::read_to_string(self.file("gala.toml")).expect("a script");
+        fs::write(self.file("gala.toml"), script + &table).expect("written");
+    }
+
+    /// Books the transfer of all that is due to sponsor 1.
+    pub fn transfer_refund(&self) {
+        let due = self.json("refund show --build build")["sponsors"][0]["due_fen"].as_u64().expect("fen");
+        let transfer =
+            format!("refund transferred --build build --sponsor 1 --yuan {} --reference T-1", Fen::new(due));
+        self.types(&format!("{transfer} --yes")).expect(0);
     }
 
     /// Gives the script the id of another event.

@@ -257,7 +257,9 @@ fn the_page_leads_from_workbook_to_archive_in_five_commands_and_three_approvals(
         "clean"
     );
     company.run("reconcile run --build build --archive closing/*.hba").expect(0);
-    company.run("event delete --build build --archive closing/*.hba --dry-run").expect(0);
+    company
+        .run("event delete --build build --archive closing/*.hba --dry-run -o json")
+        .fails(7, "refunds_due");
     assert_eq!(cells::read(&company.file("closing/winners.xlsx"))[0].1.len(), 1 + told.len());
     assert!(company.file("closing/statements/sponsor-104.xlsx").exists());
     assert!(company.file("closing/ledger.csv").exists());

@@ -52,6 +52,9 @@ fn dry_runs_refusals_and_repeats_change_nothing() {
     assert!(!desk.file("next").exists());
     let script = fs::read_to_string(desk.file("gala.toml")).unwrap();
     fs::write(desk.file("gala.toml"), script.replace("gala", "encore")).unwrap();
+    desk.types(&format!("{next} -o json")).fails(7, "deposits_needed");
+    let budget = fs::read_to_string(desk.file("gala.csv")).unwrap();
+    fs::write(desk.file("gala.csv"), budget.replace("ESC-", "NEW-")).unwrap();
     desk.types(&next).expect(0);
     desk.types(&FINISH.replace("--build build", "--build next")).says(4, &["another event's"]);
 }
@@ -87,7 +90,7 @@ fn a_script_gets_from_the_launch_to_the_deletion_by_fields_alone() {
     assert_eq!(shown["next"], finished["next"]);
     assert_eq!(shown["next"]["command"], "refund show");
     desk.types("payout by-hand --build build --yes").expect(0);
-    desk.types("refund transferred --build build --sponsor 1 --reference T-1 --yes").expect(0);
+    desk.transfer_refund();
     let finished = follow(&error["next"], "--yes");
     follow(&finished["next"], "--yes");
     let shown = desk.types("event show gala -o json").expect(0).json();
@@ -120,7 +123,7 @@ fn a_finish_that_waits_for_a_day_or_a_bank_says_so_and_goes_on_when_repeated() {
     desk.paste_next().says(0, &["is finished"]);
     assert_eq!(desk.cluster.json("event show")["paid_fen"], won);
     desk.types("event show").says(0, &["hongbao refund show --build build"]);
-    desk.types("refund transferred --build build --sponsor 1 --reference T-1 --yes").expect(0);
+    desk.transfer_refund();
     let delete = "hongbao event delete --build build --archive gala-closing/gala.hba";
     desk.types("event show").says(0, &["Keep it until", delete]);
 }
@@ -180,7 +183,9 @@ fn no_release_cuts_a_followers_delay_short_unless_it_is_told_to() {
 
     let has_delay = || desk.cluster.run("kv get hongbao/").expect(0).out.contains("hongbao/delay/");
     assert!(has_delay());
-    desk.types("event delete --build build --archive closing/gala.hba --yes").expect(0);
+    let delete = "event delete --build build --archive closing/gala.hba --yes --accept balance --reason test";
+    desk.types(&format!("{delete} -o json")).fails(7, "returns_possible");
+    desk.types(&format!("{delete} --accept returns")).expect(0);
     assert!(!has_delay(), "it goes with its event");
 }
 

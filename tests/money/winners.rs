@@ -211,6 +211,6 @@ fn export_is_denied(machine: &SupportMachine, build: &Path) {
     let file = machine.0.path().join("winners.csv");
     machine
         .run(&format!("export winners --build {} --out {}", path(build), path(&file)))
-        .says(5, &["an operator"]);
+        .says(5, &["operator"]);
     assert!(!file.exists());
 }

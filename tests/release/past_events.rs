@@ -116,7 +116,7 @@ fn delete_autumn(cluster: &OldCluster) {
     cluster.release.unpack("autumn", cluster.home());
     cluster.copy_sample("autumn.hba");
     // This compares the archive with the cluster, row by row.
-    cluster.with_two("event delete --build autumn --archive autumn.hba --yes");
+    cluster.with_two("event delete --build autumn --archive autumn.hba --yes --accept balance --accept returns --reason old");
     assert_eq!(states(cluster), json!([["gala", "open"], ["winter", "refunded"], ["autumn", "deleted"]]));
 }
 

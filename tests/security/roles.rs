@@ -81,9 +81,10 @@ fn approvals_for_one_build_neither_close_nor_refund_the_next_build_of_that_event
     people.add(None, "ada", "treasurer", None);
     people.add(None, "bob", "treasurer", Some("ada"));
     for folder in ["first", "second"] {
+        let order = tests::event::ORDER.replace("ESC", folder);
         let folder = Path::new(people.cluster.dir()).join(folder);
         std::fs::create_dir(&folder).expect("made");
-        let build = tests::event::small_build(&folder, "gala", &[]);
+        let build = tests::event::build(&folder, "gala", &order, 1, &["rain"], &[]);
         let at = |line: &str| format!("{line} --build {}", path(&build));
         for line in ["deploy keys", "deploy push"] {
             people.types("ada", &at(line)).expect(0);

@@ -176,6 +176,7 @@ const PURE: &[&str] = &[
     "access/client/src/kept.rs",
     "access/client/src/route.rs",
     "access/client/src/priority.rs",
+    "payment/src/balance/",
     "payment/src/books",
     "payment/src/ledger.rs",
     "payment/finance/src/ledger/months.rs",

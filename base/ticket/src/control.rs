@@ -251,6 +251,13 @@ impl EventRecord {
             || self.slots.iter().any(|window| window.slot == slot && window.start_ms <= now)
     }
 
+    /// Returns true if no node can have issued a packet, even one whose clock is a little ahead.
+    pub fn is_still_to_come(&self, now: UnixMs) -> bool {
+        const CLOCKS_DIFFER_MAX: std::time::Duration = std::time::Duration::from_secs(5);
+        let latest = now.plus(CLOCKS_DIFFER_MAX);
+        self.slots.iter().all(|window| !self.has_begun(window.slot, latest))
+    }
+
     /// Returns true if claims and returns of `slot` may be lost, so that the others do not say who has issued
     /// a packet. That is so if the slot had begun when the cluster was restored.
     pub fn may_lack_claims(&self, slot: SlotNo) -> bool {

@@ -14,6 +14,7 @@ pub mod claims;
 pub mod code;
 pub mod control;
 pub mod countersign;
+pub mod deposit;
 pub mod digest;
 pub mod edition;
 mod error;

@@ -8,7 +8,7 @@
 //! Both are JSON with a `format` field and without unknown fields. Format 2 adds `period_limits`; a build without such
 //! limits has format 1. An amended build has format 3 (`amendment`). Only a build with a `campaign`, or with text
 //! codes for batches or sponsors, has format 4, amended or not. Format 5 adds an amendment's `moves`.
-//! Format 6 adds a brand's game, further texts and further pictures.
+//! Format 6 adds a brand's game, further texts and further pictures. Format 7 adds the listed `deposits`.
 //!
 //! Invariant: a loaded document is signed by the planner and consistent. Every total equals the sum of its
 //! parts, to the fen and to the packet, and each file has at most one holder per zone.
@@ -30,6 +30,7 @@ use crate::amendment::{Amendment, AmendmentId, Lot};
 pub use crate::amendment::{FileBatch, InstantEntry};
 use crate::campaign::{Campaign, TaxRate};
 use crate::control::from_json;
+use crate::deposit::ListedDeposit;
 use crate::digest::Digest;
 use crate::edition::file_name;
 use crate::error::FileError;
@@ -51,6 +52,8 @@ pub const MANIFEST_FORMAT_CAMPAIGN: u32 = 4;
 pub const MANIFEST_FORMAT_MOVES: u32 = 5;
 /// Format of a build whose brand has rain, or texts or pictures beyond those of format 4.
 pub const MANIFEST_FORMAT_EXTENDED_BRAND: u32 = 6;
+/// Format of a build that lists deposits.
+pub const MANIFEST_FORMAT_DEPOSITS: u32 = 7;
 
 /// Returns the format of a manifest or roster that holds these limits.
 pub fn format_for(period_limits: &PeriodLimits) -> u32 {
@@ -246,6 +249,9 @@ pub struct Manifest {
     pub amendments: Vec<Amendment>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub campaign: Option<Campaign>,
+    /// Without any, each sponsor's total counts as one deposit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deposits: Vec<ListedDeposit>,
 }
 
 /// Document that is published with a signature: [`Manifest`] or [`Roster`].
@@ -294,7 +300,7 @@ pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) 
         let hint = "copy it from the planning machine again, or name the right key";
         return Err(FileError::new(path, format!("it is not signed by the key {key}: {hint}")));
     }
-    let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_EXTENDED_BRAND;
+    let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_DEPOSITS;
     let document = from_json::<T>(&bytes, formats).map_err(|cause| format!("it cannot be read: {cause}"));
     let sound = document.and_then(|document| match document.validate() {
         Ok(()) => Ok(document),
@@ -325,7 +331,9 @@ impl Manifest {
     pub fn oldest_format(&self) -> u32 {
         let has_codes =
             self.batches.iter().any(|batch| batch.batch_code.is_some() || batch.sponsor_code.is_some());
-        if self.campaign.as_ref().is_some_and(|campaign| campaign.brand.is_extended()) {
+        if !self.deposits.is_empty() {
+            MANIFEST_FORMAT_DEPOSITS
+        } else if self.campaign.as_ref().is_some_and(|campaign| campaign.brand.is_extended()) {
             MANIFEST_FORMAT_EXTENDED_BRAND
         } else if self.amendments.iter().any(|amendment| !amendment.changes.moves.is_empty()) {
             MANIFEST_FORMAT_MOVES

@@ -7,6 +7,7 @@
 //! holds one page, and the sums of each batch and day.
 
 mod beancount;
+mod cash;
 mod file;
 mod lapses;
 mod months;
@@ -17,7 +18,7 @@ use std::path::Path;
 
 use jiff::civil::Date;
 use payment::amended::AmendmentSummary;
-use payment::cash::{Fact, Returns};
+use payment::cash::Fact;
 use payment::ledger::{AccountKind, Ledger};
 use payment::payout::store::{self, Purses};
 use payment::payout::sums::Sums;
@@ -92,11 +93,9 @@ impl Totals {
     /// Returns the balances that the books keep themselves.
     fn balances(&self, source: &Source) -> Balances {
         let manifest = &source.manifest;
-        let Returns { transferred_fen, taken_back_fen, .. } = source.cash.returns(None, Fen::ZERO);
         let by_hand = source.cash.paid_by_hand().unwrap_or_default();
-        let gone =
-            [self.payouts.paid, by_hand, transferred_fen, taken_back_fen].map(|fen| i128::from(fen.get()));
-        let mut balances = Balances::from([(Account::Cash, -gone.iter().sum::<i128>())]);
+        let paid = i128::from(self.payouts.paid.get()) + i128::from(by_hand.get());
+        let mut balances = Balances::from([(Account::Cash, cash::net_movement(source) - paid)]);
         for (account, fen) in self.accounts.iter() {
             // An amendment that was taken back leaves empty accounts.
             if fen == 0 && manifest.batch(account.batch).is_none() {
@@ -151,7 +150,8 @@ pub async fn draft(
     let last_open = journal.add_packets().await?;
     journal.add_refunds(&before.accounts, last_open)?;
     journal.add_payouts().await?;
-    journal.add_cash_book()?;
+    journal.add_paid_by_hand()?;
+    journal.add_movements()?;
 
     let equals_books = before == Totals::read(source).await?;
     let closing = if equals_books { before.balances(source) } else { Balances::new() };
@@ -175,8 +175,8 @@ pub async fn draft(
     Ok(Draft { file: journal.file, balances: closing, exported })
 }
 
-/// Date, kind, debited and credited batch, and reference.
-type SumKey = (Date, Kind, [BatchId; 2], String);
+/// Date, kind, debited and credited batch, the sponsor of a balance, and reference.
+type SumKey = (Date, Kind, [BatchId; 2], Option<u32>, String);
 
 /// Returns what a batch had before any amendment; `None` if the manifest contradicts itself.
 fn first_deposit(manifest: &Manifest, batch: &BatchEntry) -> Option<Fen> {
@@ -333,57 +333,6 @@ impl<'a> Journal<'a> {
         self.add_to_sum(transaction, paid_on.map(|date| format!("paid on {date}")).unwrap_or_default())
     }
 
-    /// Adds what finance has paid itself, on the days on which it was booked.
-    fn add_cash_book(&mut self) -> Result<()> {
-        for entry in self.source.cash.entries() {
-            let (kind, amount) = match &entry.fact {
-                Fact::Way { .. }
-                | Fact::Export { .. }
-                | Fact::Omitted { .. }
-                | Fact::BankFile(_)
-                | Fact::UnnumberedFile { .. }
-                | Fact::Refund {}
-                | Fact::Lapse { .. } => continue,
-                Fact::PaidByHand { fen } => (Kind::Paid, *fen),
-                Fact::Transferred(refund_part) => (Kind::Transferred, refund_part.fen),
-                Fact::TakenBack(refund_part) => (Kind::TakenBack, refund_part.fen),
-            };
-            let refund_part = entry.fact.refund_part();
-            let date = self.date(entry.booked_ms)?;
-            let mut undivided = amount;
-            // Money that was due on that day comes first, so that a later lapse changes no earlier transfer.
-            for until in [date, Date::MAX] {
-                let batches = self.source.manifest.batches.iter();
-                for batch in
-                    batches.filter(|batch| refund_part.is_none_or(|own| own.sponsor_id == batch.sponsor_id))
-                {
-                    let empty = Transaction::sum(date, kind, batch.batch, Fen::ZERO);
-                    let amount = undivided.min(self.owed(empty.debit(), batch.batch, until));
-                    undivided = undivided.checked_sub(amount).expect("it is the lesser");
-                    let reference =
-                        refund_part.map(|refund_part| refund_part.reference.clone()).unwrap_or_default();
-                    self.add(Transaction { amount, reference, ..empty })?;
-                }
-            }
-            if !undivided.is_zero() {
-                return Err(damaged(format!(
-                    "the cash book has {undivided} yuan more as {} than the books owe; after a restore, finish the \
-                     event again",
-                    kind.name()
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns what an account of a batch owes, without the money that lapsed after a day.
-    fn owed(&self, account: Account, batch: BatchId, until: Date) -> Fen {
-        let lapsed = self.lapsed.get(&batch).into_iter().flatten();
-        let later: i128 = lapsed.filter(|(date, _)| until < **date).map(|(_, fen)| fen).sum();
-        let owed = -self.balances.get(&account).copied().unwrap_or_default() - later;
-        Fen::new(u64::try_from(owed).unwrap_or_default())
-    }
-
     fn add(&mut self, transaction: Transaction) -> Result<()> {
         // A packet's and an order's transactions have a user, and are added up without their ids.
         let reference =
@@ -392,11 +341,11 @@ impl<'a> Journal<'a> {
     }
 
     fn add_to_sum(&mut self, transaction: Transaction, reference_of_sum: String) -> Result<()> {
-        let Transaction { date, kind, batch, to, amount, .. } = transaction;
+        let Transaction { date, kind, batch, to, sponsor_id, amount, .. } = transaction;
         if amount.is_zero() {
             return Ok(());
         }
-        if !self.batches.contains_key(&batch) {
+        if sponsor_id.is_none() && !self.batches.contains_key(&batch) {
             return Err(damaged(format!("the books hold money of batch {batch}, which the plan lacks")));
         }
         post(&mut self.balances, &transaction);
@@ -407,7 +356,8 @@ impl<'a> Journal<'a> {
         *total = total.checked_add(amount.get()).ok_or_else(|| damaged("the books' amounts overflow"))?;
         self.last_date = self.last_date.max(date);
         // It is a part of the total, so it fits.
-        *self.sums.entry((date, kind, [batch, to], reference_of_sum)).or_default() += amount.get();
+        *self.sums.entry((date, kind, [batch, to], sponsor_id, reference_of_sum)).or_default() +=
+            amount.get();
         if !self.detail {
             return Ok(());
         }
@@ -418,10 +368,17 @@ impl<'a> Journal<'a> {
             debit: &debit,
             credit: &credit,
             amount,
-            sponsor: &self.batches[&batch].sponsor,
+            sponsor: self.sponsor(&transaction),
             reference: &transaction.reference,
             user: &transaction.user,
         })
+    }
+
+    fn sponsor(&self, transaction: &Transaction) -> &'a str {
+        match transaction.sponsor_id {
+            Some(sponsor_id) => &self.source.accounts[&sponsor_id].holder.name,
+            None => &self.batches[&transaction.batch].sponsor,
+        }
     }
 
     fn accounts(&self, transaction: &Transaction) -> [String; 2] {
@@ -431,11 +388,13 @@ impl<'a> Journal<'a> {
     /// Writes the sums. A detailed ledger gets only the corrections, each with a line that offsets it in its month.
     fn write_sums(&mut self, closed: &mut ClosedMonths) -> Result<()> {
         let mut books = Vec::new();
-        for ((date, kind, batches @ [batch, to], reference), fen) in std::mem::take(&mut self.sums) {
-            let [debit, credit] =
-                self.accounts(&Transaction { to, ..Transaction::sum(date, kind, batch, Fen::ZERO) });
+        for ((date, kind, batches @ [batch, to], sponsor_id, reference), fen) in
+            std::mem::take(&mut self.sums)
+        {
+            let model = Transaction { to, sponsor_id, ..Transaction::sum(date, kind, batch, Fen::ZERO) };
+            let [debit, credit] = self.accounts(&model);
             let heading = Heading { date, kind, batches, reference, debit, credit };
-            books.push(Sum { heading, sponsor: self.batches[&batch].sponsor.clone(), fen: fen.into() });
+            books.push(Sum { heading, sponsor: self.sponsor(&model).to_owned(), fen: fen.into() });
         }
         let now = self.source.now;
         for Posted { sum, corrects_on } in closed.post(books, now, self.date(now)?) {

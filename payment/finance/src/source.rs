@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use kvsvr::api::Kv;
+use payment::balance::{self, Accounts, Movement};
 use payment::cash::CashBook;
 use payment::payout::mandate::{self, Mandate, MandateError};
 use payment::winners::Winners;
@@ -33,6 +34,7 @@ pub struct Source {
     /// True unless finance pays the winners by hand.
     pub has_backend: bool,
     pub cash: CashBook,
+    pub accounts: Accounts,
     /// The cluster's time at the start of the export, or of the archive.
     pub now: UnixMs,
 }
@@ -47,6 +49,13 @@ impl Source {
     pub(crate) fn local(&self, at: UnixMs) -> Option<ZonedDateTime> {
         let time = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
         Some(time.to_zoned_datetime(self.timezone.clone()))
+    }
+
+    /// Returns the sums by which a sponsor's balance differs from its refunded and lapsed money.
+    pub(crate) fn movements(&self, sponsor_id: u32) -> Vec<Movement> {
+        let own = self.manifest.batches.iter().filter(|batch| batch.sponsor_id == sponsor_id);
+        let funded = balance::total(own.map(|batch| batch.amount_fen));
+        self.accounts.get(&sponsor_id).map(|account| account.movements(funded)).unwrap_or_default()
     }
 
     pub(crate) async fn winners(&self) -> Result<Winners<'_>> {

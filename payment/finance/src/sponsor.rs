@@ -4,7 +4,6 @@
 //! text stays text in both.
 
 mod changes;
-pub mod deposits;
 mod document;
 mod period;
 pub mod register;
@@ -13,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use payment::amended::SlotChange;
-use payment::cash::{self, Entry, Fact, Returns};
+use payment::balance::{self, Accounts, Holder, Movement, MovementKind, Returns};
+use payment::cash;
 use payment::refund::{self, Payouts, Shares, SponsorShares};
 use serde::Serialize;
 use ticket::amendment::{Packets, TermChange};
@@ -58,8 +58,8 @@ pub struct Statement {
     cut_by_operators: Vec<String>,
     #[serde(flatten)]
     pub returns: Returns,
-    /// The part of the deposit that an earlier version may have counted twice.
-    pub doubtful_fen: Fen,
+    #[serde(skip)]
+    holder: Holder,
     /// True if all of the sponsor's money is paid or goes back, so that no figure will change.
     pub is_final: bool,
     #[serde(flatten)]
@@ -77,7 +77,7 @@ pub async fn issue(
     only: Option<&str>,
 ) -> Result<Vec<Statement>> {
     let manifest = &source.manifest;
-    let only = only.map(|label| find_sponsor(manifest, label)).transpose()?;
+    let only = only.map(|label| find_sponsor(&source.accounts, label)).transpose()?;
     let event = payment::events::event_of(&*source.kv, manifest.build).await?;
     let mut statements = read(source, event.as_ref(), views, out, only).await?;
     for statement in &mut statements {
@@ -106,27 +106,17 @@ pub async fn write(source: &Source, statements: &[Statement], out: &Path) -> Res
     Ok(())
 }
 
-/// Returns the accounts from which each sponsor has paid, and to which its refund goes, by the sponsor's id.
-pub fn accounts(manifest: &Manifest) -> BTreeMap<u32, BTreeSet<String>> {
-    let mut accounts: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
-    for batch in &manifest.batches {
-        accounts.entry(batch.sponsor_id).or_default().insert(batch.account.clone());
-    }
-    accounts
-}
-
 /// Returns the id of the sponsor that has this number or code in the budget.
-pub fn find_sponsor(manifest: &Manifest, label: &str) -> Result<u32> {
+pub fn find_sponsor(accounts: &Accounts, label: &str) -> Result<u32> {
     let id = ticket::code::sponsor_id(label);
-    if manifest.batches.iter().all(|batch| batch.sponsor_id != id) {
+    if !accounts.contains_key(&id) {
         return Err(FinanceError::UnknownSponsor(label.to_owned()));
     }
     Ok(id)
 }
 
 /// Returns the name of a sponsor's files. It has the sponsor's code, unless that is unfit for a path.
-fn file_stem(manifest: &Manifest, id: u32) -> String {
-    let label = manifest.sponsor_label(id);
+fn file_stem(label: &str, id: u32) -> String {
     let is_plain = label.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
     if is_plain && label.len() <= STEM_BYTES_MAX {
         format!("sponsor-{label}")
@@ -159,7 +149,8 @@ async fn read(
     let manifest = &source.manifest;
     // It fails first, and best, for a build that was never activated.
     let mut winners = source.winners().await?;
-    let sponsors = refund::statement(&*source.kv, manifest).await?.sponsors;
+    let mut all = refund::statement(&*source.kv, manifest).await?;
+    balance::add_sponsors(&mut all, &source.accounts);
     // Read second, so that it includes all that is credited.
     let sponsor_of: BTreeMap<BatchId, u32> =
         manifest.batches.iter().map(|it| (it.batch, it.sponsor_id)).collect();
@@ -177,6 +168,7 @@ async fn read(
     let losses = UsersLoss::all(manifest, event, source.language);
     let statement = |money: SponsorShares| {
         let id = money.sponsor_id;
+        let account = source.accounts.get(&id).cloned().unwrap_or_default();
         let amendments = OwnChange::all(manifest, id);
         let cuts = event.map(|event| operators_cuts(manifest, event, id, source.language));
         Statement {
@@ -185,15 +177,21 @@ async fn read(
             amendments,
             taken_from_users: losses.clone(),
             cut_by_operators: cuts.unwrap_or_default(),
-            returns: source.cash.returns(Some(id), cash::returned(&money.shares)),
-            doubtful_fen: deposits::doubtful(manifest, &source.cash, id),
+            returns: account.returns(),
             is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
             numbering: Numbering::default(),
-            files: ["xlsx", "html"].map(|ending| out.join(file_stem(manifest, id)).with_extension(ending)),
+            files: ["xlsx", "html"]
+                .map(|ending| out.join(file_stem(&account.holder.label, id)).with_extension(ending)),
+            holder: account.holder,
             money,
         }
     };
-    Ok(sponsors.into_iter().filter(|it| only.is_none_or(|id| id == it.sponsor_id)).map(statement).collect())
+    Ok(all
+        .sponsors
+        .into_iter()
+        .filter(|it| only.is_none_or(|id| id == it.sponsor_id))
+        .map(statement)
+        .collect())
 }
 
 /// Returns the views of a sponsor's pages, including pages that an amendment has removed.
@@ -234,6 +232,22 @@ fn change_lines(change: &OwnChange, source: &Source) -> Vec<Line> {
     lines
 }
 
+fn movement_line(Movement { at_ms, kind, fen, reference }: &Movement, source: &Source) -> Line {
+    let (english, chinese) = match kind {
+        MovementKind::Surplus => ("Plus: paid in beyond the budget", "加：超出预算的到账款"),
+        MovementKind::Shortfall => ("Less: budgeted, and not paid in", "减：列入预算但未到账"),
+        MovementKind::TakenBack => ("Less: deposit that never arrived", "减：未到账的出资"),
+        MovementKind::Transferred => ("Less: transferred to you", "减：已退还"),
+        MovementKind::Reversed => ("Plus: transfer that was reversed", "加：已冲销的退款"),
+        MovementKind::CarriedOver => ("Less: used for another event", "减：已用于其他活动"),
+    };
+    let detail = match reference.as_str() {
+        "" => String::new(),
+        reference => format!("{}, {reference}", shown_time(source, *at_ms)),
+    };
+    Line { amount: Some(*fen), ..Line::text(english, chinese, detail) }
+}
+
 fn loss_lines(loss: &UsersLoss, source: &Source) -> Vec<Line> {
     let part = |english, chinese, text: &str| Line {
         is_part: true,
@@ -269,12 +283,11 @@ impl Statement {
     fn head(&self, source: &Source, period: &str) -> Vec<Line> {
         let manifest = &source.manifest;
         let state = if self.is_final { "final 最终" } else { "provisional 暂定" };
-        let batches = manifest.batches.iter().filter(|batch| batch.sponsor_id == self.money.sponsor_id);
-        let accounts: BTreeSet<&str> = batches.map(|batch| batch.account.as_str()).collect();
+        let accounts = self.holder.accounts.iter().map(String::as_str);
         let mut lines = vec![
             Line::text("Sponsor", "赞助商", self.money.sponsor.clone()),
             Line::text("Account", "账户", Vec::from_iter(accounts).join(", ")),
-            Line::text("Sponsor's code", "赞助商编号", manifest.sponsor_label(self.money.sponsor_id)),
+            Line::text("Sponsor's code", "赞助商编号", self.holder.label.clone()),
         ];
         lines.extend(manifest.organiser().map(|name| Line::text("Organiser", "主办方", name.to_owned())));
         lines.extend([
@@ -341,16 +354,11 @@ impl Statement {
             "未拆开，尚未结算",
             rest(funded, &[self.opened, refunded]),
         ));
-        lines.extend(source.cash.entries().into_iter().filter_map(|entry| self.entry_line(entry, source)));
+        lines.extend(
+            source.movements(self.money.sponsor_id).iter().map(|movement| movement_line(movement, source)),
+        );
         let due = Line::part("Due to you in all", "应退还合计", self.returns.due_fen);
         lines.push(Line { is_part: false, ..due });
-        if !self.doubtful_fen.is_zero() {
-            lines.push(Line::part(
-                "to be checked: may never have been paid in",
-                "待核实：可能并未实际出资",
-                self.doubtful_fen,
-            ));
-        }
         for PageViews { page, promised, shown } in &self.exposures {
             lines
                 .push(Line { count: Some(*shown), ..Line::text("Page shown", "页面曝光", page.clone()) });
@@ -363,17 +371,6 @@ impl Statement {
             }
         }
         lines
-    }
-
-    /// Returns the line of an entry of the cash book, if that concerns this sponsor.
-    fn entry_line(&self, entry: &Entry, source: &Source) -> Option<Line> {
-        let refund_part = entry.fact.refund_part().filter(|it| it.sponsor_id == self.money.sponsor_id)?;
-        let detail = format!("{}, {}", shown_time(source, entry.booked_ms), refund_part.reference);
-        let line = match entry.fact {
-            Fact::Transferred(_) => Line::text("Less: transferred to you", "减：已退还", detail),
-            _ => Line::text("Less: deposit that never arrived", "减：未到账的出资", detail),
-        };
-        Some(Line { amount: Some(refund_part.fen), ..line })
     }
 
     /// Returns all that was booked to go back to the sponsor: the refund and the lapsed money.

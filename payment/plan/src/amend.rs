@@ -204,7 +204,10 @@ impl<'a> Job<'a> {
         };
         let manifest = assemble::manifest(base, (plan, scheme), lineup, parts);
         let is_same = manifest.amendment().is_some_and(|amendment| amendment.changes.is_empty());
-        if is_same && succession::touched_slots(&base.manifest, &manifest).is_empty() {
+        if is_same
+            && manifest.deposits == base.manifest.deposits
+            && succession::touched_slots(&base.manifest, &manifest).is_empty()
+        {
             let why = "these inputs change nothing in the slots that have not begun";
             return Err(BuildError::Amend(format!("{why}: check --budget, --script and --scheme")));
         }

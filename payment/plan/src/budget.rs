@@ -43,7 +43,7 @@ use ticket::record::Kind;
 
 pub(crate) use self::column::Column;
 pub(crate) use self::findings::Findings;
-pub(crate) use self::form::{PAGES, SETTINGS, SLOTS, Shape};
+pub(crate) use self::form::{DEPOSITS, PAGES, SETTINGS, SLOTS, Shape};
 pub(crate) use self::header::NOTE;
 pub(crate) use self::workbook::language;
 use super::input_file::Origin;

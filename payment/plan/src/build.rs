@@ -344,6 +344,7 @@ pub(crate) fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
         lots: Vec::new(),
         amendments: Vec::new(),
         campaign: script.campaign.clone(),
+        deposits: script.listed_deposits(),
     }
 }
 

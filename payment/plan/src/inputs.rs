@@ -127,6 +127,9 @@ pub(crate) fn parse_from(
     check_money(&budget, &script, &mut budget_findings);
     check_pages(&budget, &script, &script_file);
     prizes::check(&budget, &script, &script_file, &mut budget_findings);
+    if !is_from_sheets && is_workbook(&budget_bytes) {
+        check_same_deposits(&budget_bytes, &script, &script_file);
+    }
     let script_bytes = script_file.text.clone().into_bytes();
     if let Some(errors) =
         PlanErrors::of([budget_findings.errors(), draft.locate(script_file.into_findings())].concat())
@@ -153,6 +156,16 @@ pub(crate) fn parse_from(
         language: is_workbook(&budget_bytes).then(|| budget::language(&budget_bytes)).flatten(),
         draft,
     })
+}
+
+/// Refuses a script that would override the deposits in a workbook. Each sponsor's total could then count as one.
+fn check_same_deposits(workbook: &[u8], script: &Script, file: &InputFile) {
+    let Some(draft) = event::deposits_in(workbook, &mut Findings::new("")) else { return };
+    let listed = script::parse(&InputFile::new("", draft.text().as_bytes(), Origin::Build));
+    if listed.listed_deposits() != script.listed_deposits() {
+        let hint = "list them here as [[deposit]], and delete that sheet; or name the workbook with --script";
+        file.note(1, "the workbook lists other deposits than this script, which is used in its place", hint);
+    }
 }
 
 /// Returns the organiser, or else the name of the event.
@@ -351,6 +364,15 @@ fn warnings(budget: &Budget, script: &Script, script_name: &str) -> Vec<PlanErro
     }
     limits(budget, script, &mut warn);
     exposures(&script.pages, &mut warn);
+    for (_, line) in
+        script.deposits.iter().filter(|(deposit, _)| !budget.sponsors.contains(&deposit.sponsor_id))
+    {
+        let fault = Fault::new(
+            "the sponsor of this deposit has no batch in the budget",
+            "unless an amendment removes that sponsor, correct sponsor_id",
+        );
+        warn(*line, fault.zh("这笔到账的赞助商不在预算中", "如果不是在变更中移除该赞助商，请改正赞助商编号"));
+    }
     warnings
 }
 

@@ -6,6 +6,7 @@
 //! if it has parts that the parser would ignore.
 
 mod campaign;
+mod deposits;
 mod syntax;
 mod windows;
 
@@ -17,6 +18,7 @@ use jiff::tz::TimeZone;
 use sheet::time::TimeError;
 use ticket::campaign::Campaign;
 use ticket::code;
+use ticket::deposit::ListedDeposit;
 use ticket::manifest::WindowEntry;
 use ticket::money::Fen;
 use ticket::record::Kind;
@@ -108,9 +110,15 @@ pub struct Script {
     /// Without prizes. It has its pictures only if the script was loaded from a disk.
     pub campaign: Option<Campaign>,
     pub references: References,
+    /// Each with its line.
+    pub deposits: Vec<(ListedDeposit, usize)>,
 }
 
 impl Script {
+    pub(crate) fn listed_deposits(&self) -> Vec<ListedDeposit> {
+        self.deposits.iter().map(|(deposit, _)| deposit.clone()).collect()
+    }
+
     /// Returns the date on which the first slot starts, in the event's time zone.
     pub(crate) fn first_day(&self) -> Option<Date> {
         self.date_of(self.slots.first()?.start_ms)
@@ -168,6 +176,7 @@ pub(crate) fn parse(file: &InputFile) -> Script {
     check_ids(file, "scheme", script.schemes.iter().map(|scheme| (&scheme.id, scheme.line)));
     check_ids(file, "page", script.pages.iter().map(|page| (&page.id, page.line)));
     script.windows = windows::parse(file, top.tables("window", Need::Optional), &script, calendar.as_ref());
+    script.deposits = deposits::parse(top.tables("deposit", Need::Optional));
     top.finish();
     script
 }
@@ -307,14 +316,18 @@ fn percent(value: &DeValue<'_>) -> Option<u32> {
     (hundredths <= SHARE_WHOLE).then_some(hundredths)
 }
 
+fn sponsor_id(table: &mut TableReader<'_>, need: Need) -> Option<u32> {
+    let wanted = ("a sponsor's number or code", "copy the budget's sponsor_id, and put a code in quotes");
+    table.field("sponsor_id", need, wanted, |value| match value {
+        DeValue::Integer(digits) => u32::from_str_radix(digits.as_str(), digits.radix()).ok(),
+        _ => value.as_str().map(code::sponsor_id),
+    })
+}
+
 fn page(mut table: TableReader<'_>) -> Option<Page> {
     let id = table.id("id");
     let line = table.line;
-    let wanted = ("a sponsor's number or code", "copy the budget's sponsor_id, and put a code in quotes");
-    let sponsor_id = table.field("sponsor_id", Need::Optional, wanted, |value| match value {
-        DeValue::Integer(digits) => u32::from_str_radix(digits.as_str(), digits.radix()).ok(),
-        _ => value.as_str().map(code::sponsor_id),
-    });
+    let sponsor_id = sponsor_id(&mut table, Need::Optional);
     let weight = table.number("weight", Need::Required, 1..=1_000_000);
     let exposures = table.number("exposures", Need::Optional, 1..=TOTAL_FEN_MAX);
     table.finish();

@@ -10,7 +10,7 @@ use sheet::form::{self, Content, Form};
 use world::text::Language;
 
 use super::budget::event::CATALOGUE;
-use super::budget::{Batch, Column, NOTE, PAGES, SETTINGS, SLOTS, Shape};
+use super::budget::{Batch, Column, DEPOSITS, NOTE, PAGES, SETTINGS, SLOTS, Shape};
 
 const SCRIPT: &str = include_str!("template/script.toml");
 
@@ -22,6 +22,7 @@ struct Sample {
     slots: [&'static str; 2],
     slot_notes: [&'static str; 2],
     page_notes: [&'static str; 2],
+    deposit_notes: [&'static str; 2],
     kinds: [&'static str; 3],
     splits: [&'static str; 4],
     /// The first notes stand beside the batches, and the others on rows of their own.
@@ -44,6 +45,10 @@ const ENGLISH: Sample = Sample {
     page_notes: [
         "A shake that wins nothing shows a page, drawn by weight",
         "Add a row for a sponsor's link, its page, or both",
+    ],
+    deposit_notes: [
+        "One row for each payment of a sponsor, as your bank has stated it",
+        "Without any row, each sponsor's total in the budget counts as one deposit",
     ],
     kinds: ["logo", "picture", "video"],
     splits: ["lucky", "double-mean", "fixed", "tiers"],
@@ -75,6 +80,7 @@ const CHINESE: Sample = Sample {
     slots: ["第一场", "第二场"],
     slot_notes: ["每个场次一行，按时间排列", "百分比合计须为 100；全部留空则平均分配"],
     page_notes: ["没摇中红包时，按权重随机显示一个页面", "每个赞助商可加一行，填写链接、页面或两者"],
+    deposit_notes: ["赞助商的每笔到账一行，请照银行流水填写", "全部留空时，每个赞助商的预算总额视为一笔到账"],
     kinds: ["商标", "图片", "视频"],
     splits: ["拼手气", "二倍均值", "固定", "档位"],
     budget_notes: [
@@ -137,15 +143,22 @@ impl Template {
         form::workbook(&self.forms())
     }
 
-    pub(crate) fn forms(&self) -> [Form; 4] {
-        let Sample { slots, slot_notes, page_notes, .. } = self.sample();
+    pub(crate) fn forms(&self) -> [Form; 5] {
+        let Sample { slots, slot_notes, page_notes, deposit_notes, .. } = self.sample();
         let day = self.day().to_string();
         let timetable = [
             [slots[0], &day, "20:00", "20:10", "40", slot_notes[0]],
             [slots[1], &day, "21:00", "21:10", "60", slot_notes[1]],
         ];
         let pages = [["", "", "greeting", "90", "", page_notes[0]], ["", "", "", "", "", page_notes[1]]];
-        [self.budget_with_notes(), self.form(SLOTS, &timetable), self.settings(), self.form(PAGES, &pages)]
+        let deposits = deposit_notes.map(|note| ["", "", "", "", note]);
+        [
+            self.budget_with_notes(),
+            self.form(SLOTS, &timetable),
+            self.settings(),
+            self.form(PAGES, &pages),
+            self.form(DEPOSITS, &deposits),
+        ]
     }
 
     fn sample(&self) -> Sample {

@@ -241,6 +241,7 @@ impl Check<'_> {
         self.batches(&plan);
         self.rules(&plan.script);
         self.same(amended::has_campaign(found, &plan), "brand, terms or prizes do not match its inputs");
+        self.same(found.deposits == plan.script.listed_deposits(), "deposits do not match its inputs");
         self.shares(&plan);
         Some(plan.budget)
     }

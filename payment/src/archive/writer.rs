@@ -20,6 +20,7 @@ use super::balances::Balances;
 use super::reader::Archive;
 use super::table::TableWriter;
 use super::{ArchiveError, JOURNALS, SignedSummary, Summary, books_key, record_key};
+use crate::balance::{self, BalanceBook};
 use crate::books::TABLES_OF_A_BUILD;
 use crate::bulk::PAIRS_PER_PAGE;
 use crate::deletion::{Totals, booked_key, journal_key_prefixes, record_prefixes};
@@ -197,6 +198,8 @@ async fn records(
         let pairs = kv.range(prefix.as_bytes()).await?.pairs;
         records.extend(pairs.into_iter().map(|pair| (pair.key, pair.value)));
     }
+    let own = BalanceBook::read(kv).await?.entries_of(build).into_iter();
+    records.extend(own.map(|(number, entry)| (balance::key(number).into(), encode(&entry).into())));
     Ok(records)
 }
 

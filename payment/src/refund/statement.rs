@@ -9,13 +9,13 @@ use kvsvr::api::Kv;
 use serde::{Deserialize, Serialize};
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
-use ticket::money::{PacketTally, Tally, yuan};
+use ticket::money::{self, Fen, PacketTally, Tally, yuan};
 
 use super::payouts::{self, Payouts};
 use super::{RECONCILE, RefundError, credited, guard, remainder, sound_accounts};
 use crate::amended::AmendmentSummary;
 use crate::ledger::{Account, AccountKind};
-use crate::payout::store::StoreError;
+use crate::payout::store::{self, StoreError};
 use crate::payout::sums::Sums;
 
 /// Advice for every sign that the purses are wrong.
@@ -113,6 +113,40 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
         total,
         amendments: AmendmentSummary::all(manifest),
     })
+}
+
+/// Reads what each sponsor's winners have got, or are owed. Returns `None` before the refund, and if the sum of all is
+/// `known`, because lapsed money takes a pass over the purses.
+pub async fn spent(
+    kv: &dyn Kv,
+    manifest: &Manifest,
+    known: Option<Fen>,
+) -> Result<Option<BTreeMap<u32, Fen>>, RefundError> {
+    let tag = manifest.build.tag();
+    let found = sound_accounts(kv, tag).await?;
+    let inconsistent = || RefundError::Guard(format!("more went back than the budget had; {RECONCILE}"));
+    let mut kept: Vec<(&BatchEntry, Fen)> = Vec::new();
+    for batch in manifest.batches.iter().filter(|batch| !batch.amount_fen.is_zero()) {
+        let Some(refunded) = found.refunded(tag, batch.batch) else { return Ok(None) };
+        let rest = u64::try_from(refunded).ok().and_then(|fen| batch.amount_fen.checked_sub(Fen::new(fen)));
+        kept.push((batch, rest.ok_or_else(inconsistent)?));
+    }
+    let lapsed = store::sums(kv, manifest.build).await.map_err(unreadable_purse)?.lapsed;
+    let in_all = money::sum(kept.iter().map(|(_, fen)| *fen)).and_then(|fen| fen.checked_sub(lapsed));
+    if known.is_some() && in_all == known {
+        return Ok(None);
+    }
+    let mut released = BTreeMap::new();
+    if !lapsed.is_zero() {
+        released = payouts::by_batch(kv, manifest.build).await.map_err(unreadable_purse)?;
+    }
+    let mut by_sponsor: BTreeMap<u32, Fen> = BTreeMap::new();
+    for (batch, fen) in kept {
+        let lapsed = released.remove(&batch.batch).unwrap_or_default().lapsed;
+        let sum = by_sponsor.entry(batch.sponsor_id).or_default();
+        *sum = fen.checked_sub(lapsed).and_then(|fen| sum.checked_add(fen)).ok_or_else(inconsistent)?;
+    }
+    Ok(Some(by_sponsor))
 }
 
 /// Makes a statement's checks of the purses against what a reconcile has found credited, and so reads no rows.

@@ -299,6 +299,7 @@ fn manifest(build: BuildId, files: Vec<ManifestFile>, packets: &[Opening]) -> Ma
         amendments: Vec::new(),
         format: MANIFEST_FORMAT,
         campaign: None,
+        deposits: Vec::new(),
         event: EVENT.to_owned(),
         scheme: "A".to_owned(),
         timezone: String::new(),

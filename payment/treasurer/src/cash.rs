@@ -3,7 +3,7 @@
 //! The build's records keep a copy of the book in `payouts/cash.json`, which outlasts a restore. Readers take the
 //! entries of both.
 //!
-//! Invariants: no more is booked for a sponsor than is due. A booking succeeds only once the records have it.
+//! Invariant: a booking succeeds only once the records have it.
 
 use std::path::PathBuf;
 
@@ -13,11 +13,13 @@ use admin::money::{payout, restored};
 use admin::retry::rereading;
 use admin::security::people::MoneyStep;
 use kvsvr::api::Kv;
-use payment::cash::{self, CashBook, Entry, Fact, RefundPart, Way};
+use payment::cash::{CashBook, Entry, Fact, Way};
+use payment::deletion;
 use serde::{Deserialize, Serialize};
 use ticket::control::{FORMAT, decode, encode};
 use ticket::money::Fen;
 
+use crate::balances::SponsorBooking;
 use crate::build::BuildDir;
 use crate::release::Treasurer;
 use crate::revision::{Revision, RevisionPlan};
@@ -36,13 +38,11 @@ pub enum Booking {
     /// The event is to be paid as the cluster pays now.
     Reroute,
     PaidByHand,
-    /// Without a sum, all that is due.
-    Transferred {
+    OfSponsor {
         sponsor_id: u32,
-        fen: Option<Fen>,
+        booking: SponsorBooking,
         reference: String,
     },
-    TakenBack(RefundPart),
 }
 
 /// An entry that has changed nothing yet.
@@ -110,19 +110,16 @@ impl Treasurer {
         let kv = &*self.money().sources().kv;
         let build = self.build().manifest.build;
         restored::check_caught_up(kv, build).await?;
+        if let Booking::OfSponsor { sponsor_id, booking, reference } = booking {
+            let (fact, is_new) = self.plan_for_sponsor(*sponsor_id, *booking, reference).await?;
+            return Ok(BookingPlan { fact, is_new, revises_terms: false });
+        }
         self.money().active_event().await?;
         let in_cluster = CashBook::read(kv, build).await?;
-        let book = self.cash_book().await?;
-        let fact = match booking.clone() {
-            Booking::Reroute => return self.plan_reroute(connected, &in_cluster, &book).await,
-            Booking::PaidByHand => Fact::PaidByHand { fen: self.credited_for_hand().await? },
-            Booking::Transferred { sponsor_id, fen, reference } => {
-                self.plan_refund_part(Fact::Transferred, &book, sponsor_id, fen, reference).await?
-            }
-            Booking::TakenBack(RefundPart { sponsor_id, fen, reference }) => {
-                self.plan_refund_part(Fact::TakenBack, &book, sponsor_id, Some(fen), reference).await?
-            }
-        };
+        if matches!(booking, Booking::Reroute) {
+            return self.plan_reroute(connected, &in_cluster, &self.cash_book().await?).await;
+        }
+        let fact = Fact::PaidByHand { fen: self.credited_for_hand().await? };
         Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact, revises_terms: false })
     }
 
@@ -178,44 +175,6 @@ impl Treasurer {
         Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build }))
     }
 
-    async fn plan_refund_part(
-        &self,
-        kind: fn(RefundPart) -> Fact,
-        book: &CashBook,
-        sponsor_id: u32,
-        fen: Option<Fen>,
-        reference: String,
-    ) -> Result<Fact> {
-        let named = RefundPart { sponsor_id, fen: Fen::ZERO, reference: reference.trim().to_owned() };
-        if let Some(known) = book.get(&kind(named.clone()).name()) {
-            let booked = known.fact.refund_part().map(|known| known.fen).unwrap_or_default();
-            if fen.is_some_and(|fen| fen != booked) {
-                let message = format!(
-                    "{reference:?} is booked with {booked} yuan: give a further sum another --reference"
-                );
-                return Err(
-                    OpError::new(ErrorKind::Conflict, message).because(Reason::ReferenceUsed { fen: booked })
-                );
-            }
-            return Ok(known.fact.clone());
-        }
-        self.check_refunded().await?;
-        let statement = self.money().statement().await?;
-        let own = statement.sponsors.iter().find(|line| line.sponsor_id == sponsor_id);
-        let returned = own.map(|line| cash::returned(&line.shares)).unwrap_or_default();
-        let due = book.returns(Some(sponsor_id), returned).due_fen;
-        let fen = fen.unwrap_or(due);
-        if fen.is_zero() || due < fen {
-            let sponsor = self.build().manifest.sponsor_label(sponsor_id);
-            let message = format!(
-                "{due} yuan are due to sponsor {sponsor}, so {fen} yuan cannot be booked: see `hongbao refund show \
-                 --build DIR`"
-            );
-            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::ExceedsDue { fen: due }));
-        }
-        Ok(kind(RefundPart { fen, ..named }))
-    }
-
     /// Adds the planned entry. `Refused` until a second treasurer has approved it. It is safe to repeat.
     pub async fn book(&self, connected: &Connected, plan: &BookingPlan, reason: &str) -> Result<()> {
         if plan.revises_terms {
@@ -227,8 +186,14 @@ impl Treasurer {
                     self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;
                 booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
             }
-            self.copy_cash_book().await
+            match plan.fact.refund_part() {
+                Some(_) => self.copy_balances(connected).await,
+                None => self.copy_cash_book().await,
+            }
         };
+        if deletion::read(&*self.money().sources().kv, self.build().manifest.build).await?.is_some() {
+            return Box::pin(work).await;
+        }
         let description = format!("the entry {} in the cash book", plan.fact.name());
         self.build().take_logged(connected, &description, Box::pin(work)).await
     }

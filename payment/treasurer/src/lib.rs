@@ -8,6 +8,7 @@
 pub mod agenda;
 pub mod amend;
 pub mod archive;
+pub mod balances;
 pub mod build;
 pub mod cash;
 pub mod catch_up;

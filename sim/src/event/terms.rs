@@ -77,11 +77,14 @@ impl Terms {
         self.budget.batches.iter().map(|batch| (batch.id, batch.sponsor_id))
     }
 
-    /// Returns the sum of a sponsor's rows; `None` if one has left the budget, whose packets may have been won.
-    pub fn total_fen(&self, sponsor_id: u32) -> Option<u64> {
-        let is_own = |batch: &&Batch| batch.sponsor_id == sponsor_id;
-        let total = self.budget.batches.iter().filter(is_own).map(|batch| batch.total.get()).sum();
-        self.left.iter().find(is_own).is_none().then_some(total)
+    /// Returns the sum of each sponsor's rows, unless one has left the budget, whose packets may have been won.
+    pub fn totals_fen(&self) -> BTreeMap<u32, u64> {
+        let mut totals = BTreeMap::new();
+        for batch in &self.budget.batches {
+            *totals.entry(batch.sponsor_id).or_default() += batch.total.get();
+        }
+        totals.retain(|sponsor_id, _| self.left.iter().all(|batch| batch.sponsor_id != *sponsor_id));
+        totals
     }
 
     /// Moves a part of one row to a new row of the same sponsor, and says so.

@@ -60,7 +60,8 @@ fn a_cut_in_published_prizes_needs_a_reason_that_the_approval_and_the_statements
     people.add(None, "ada", "treasurer", None);
     people.add(None, "bob", "treasurer", Some("ada"));
 
-    let (options, amended) = with_budget(&original, "amended", SMALLER_ORDER);
+    fs::write(original.with_file_name("logo.svg"), "<svg></svg>").expect("written");
+    let (options, amended) = with_less(&original, "amended", SMALLER_ORDER, [600_000, 0]);
     let cut = "the money falls by 2,000.00 yuan";
     people.types("ada", &format!("deploy amend {options} --yes")).says(7, &["--reason"]);
     hongbao(&["plan", "diff", path(&amended)]).says(0, &[&format!("takes from users: {cut}")]);

@@ -72,7 +72,8 @@ fn a_restore_repeats_a_withdrawal_and_a_chain_of_amendments_and_not_one_that_was
     let snapshot = old.json("backup save")["snapshot"].take();
     old.types("deploy amend --build BUILD --undo --yes", &withdrawn).expect(0);
     let second = amend(&old, &original, "second", &format!("{ORDER}{LATECOMER}"));
-    let newest = amend(&old, &second, "newest", LATECOMER);
+    let (options, newest) = with_less(&second, "newest", LATECOMER, [ORDER_FEN, LATECOMER_FEN]);
+    old.run(&format!("deploy amend {options} --yes")).expect(0);
     let (never_deployed, idea) = with_budget(&newest, "idea", THIRD);
     old.run(&format!("plan amend {never_deployed}")).expect(0);
     let funded = funded_fen(&old);

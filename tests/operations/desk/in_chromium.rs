@@ -110,6 +110,9 @@ fn settle([ada, bob]: &mut [Person; 2]) {
         ada.page.press("#tab-progress");
         ada.is_told("transfer");
         ada.page.press(&format!("#transferred-{sponsor}"));
+        let asked = ada.page.text("form:has(#yuan) p:has(b)");
+        let due = asked.split(['¥', '，']).nth(1).expect("a sum").replace(',', "");
+        ada.page.fill("#yuan", &due);
         ada.page.fill("#reference", &format!("流水 {sponsor}"));
         ada.request("#propose");
         bob.approve();

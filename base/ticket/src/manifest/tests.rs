@@ -69,6 +69,7 @@ fn manifest() -> Manifest {
         amendments: Vec::new(),
         format: MANIFEST_FORMAT,
         campaign: None,
+        deposits: Vec::new(),
         event: "spring".to_owned(),
         scheme: "A".to_owned(),
         timezone: "Asia/Shanghai".to_owned(),
@@ -179,7 +180,7 @@ fn check_signed_text(text: &str, words: &str) {
 #[test]
 fn signed_nonsense_is_refused_by_what_is_wrong_with_it() {
     check_signed_text("{", "it cannot be read");
-    check_signed_text(r#"{"format":7,"new":1}"#, "its format is 7");
+    check_signed_text(r#"{"format":8,"new":1}"#, "its format is 8");
     check_signed_text(r#"{"format":1}"#, "it cannot be read: missing field");
     let good = String::from_utf8(encode(&manifest())).expect("JSON");
     let unknown = good.replacen("{", "{\"surprise\":1,", 1);

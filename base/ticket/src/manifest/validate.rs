@@ -59,6 +59,9 @@ impl Signed for Manifest {
         ensure!(is_amended || self.lots.is_empty(), "it lists lots, but no amendment");
         self.validate_batches()?;
         self.validate_keys()?;
+        let are_named =
+            self.deposits.iter().all(|it| it.fen.is_zero() || crate::deposit::is_reference(&it.reference));
+        ensure!(are_named, "a deposit has no reference");
         for window in &self.windows {
             let slot = self.slot(window.slot);
             let is_within =

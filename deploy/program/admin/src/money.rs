@@ -2,6 +2,7 @@
 //!
 //! Not here: the treasurers' steps, which need a build's keys (crate `treasurer`).
 
+pub mod balances;
 pub mod coverage;
 pub mod delay;
 pub mod deletion;

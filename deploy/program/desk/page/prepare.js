@@ -46,8 +46,9 @@ const hasEnding = (/** @type {string} */ name, /** @type {string[]} */ endings) 
 /** Returns the running event whose plan has the same id. */
 const amended = (/** @type {Sketch} */ { inputs }) => running().find(({ event }) => event === inputs.event);
 const running = () => (books.events ?? []).filter(({ state }) => ['open', 'paused'].includes(state));
+const wasCancelled = (/** @type {{ state: string, credited_fen: number }} */ { state, credited_fen }) => ['refunded', 'deleting', 'deleted'].includes(state) && credited_fen === 0;
 /** Returns the event, running or past, that has a plan's id. */
-const namesake = (/** @type {Sketch} */ { inputs }) => books.events?.find(({ event }) => event === inputs.event);
+const namesake = (/** @type {Sketch} */ { inputs }) => books.events?.find((it) => it.event === inputs.event && !wasCancelled(it));
 /** Returns the past event that has a plan's id, and so keeps it from being launched. */
 const pastOf = (/** @type {Sketch} */ plan) => (amended(plan) ? undefined : namesake(plan));
 

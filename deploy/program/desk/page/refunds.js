@@ -33,10 +33,10 @@ export async function loadRefunds() {
 }
 
 /** @param {Refund} refund */
-function row({ sponsor_id, sponsor, accounts, transferred_fen, taken_back_fen, due_fen, doubtful_fen }) {
+function row({ sponsor_id, sponsor, accounts, transferred_fen, taken_back_fen, due_fen }) {
   const control = (/** @type {string} */ action) => buttonFor({ id: `${action}-${sponsor_id}`, action, value: String(sponsor_id) }, say(`do.${action}`), 'quiet');
   return [
-    [sponsor, element('small', {}, accounts?.map((account) => sayCode('batch', account)).join(', ')), doubtful_fen > 0 && callout('warn', say('doubtful', money(doubtful_fen)))],
+    [sponsor, element('small', {}, accounts?.map((account) => sayCode('batch', account)).join(', '))],
     money(transferred_fen),
     money(taken_back_fen),
     element('b', {}, money(due_fen)),

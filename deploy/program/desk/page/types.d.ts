@@ -139,7 +139,6 @@ export interface Refund {
   transferred_fen: number;
   taken_back_fen: number;
   due_fen: number;
-  doubtful_fen: number;
 }
 
 export interface Refunds {

@@ -34,11 +34,10 @@ const remark = () => field('remark', { name: 'reason', required: null, maxlength
  * @param {string} kind
  * @param {Refund} refund
  */
-function entryFields(kind, { sponsor, accounts, due_fen, doubtful_fen }) {
-  const suggestedFen = kind === 'transferred' ? due_fen : doubtful_fen;
+function entryFields(kind, { sponsor, accounts, due_fen }) {
   return [
     element('p', {}, element('b', {}, sponsor), ' · ', say('due_to', `¥${yuan(due_fen)}`, accounts?.map((it) => sayCode('batch', it)).join(', ') || '–')),
-    field('yuan', { name: 'yuan', inputmode: 'decimal', pattern: YUAN, value: suggestedFen > 0 ? yuan(suggestedFen) : null }),
+    field('yuan', { name: 'yuan', inputmode: 'decimal', pattern: YUAN }),
     field(kind === 'transferred' ? 'reference' : 'memo', { name: 'reference', pattern: '.*\\S.*' }),
   ];
 }

@@ -147,7 +147,7 @@ export const MONEY_WORDS = {
   reading_refunds: ['Reading the refunds…', '正在读取退款明细…'],
   due_to: ['{0} is due, to the account {1}', '应退 {0}，退款账户 {1}'],
   nothing_due: ['Settled', '已结清'],
-  doubtful: ['{0} of this deposit may never have arrived. Check your bank’s statement.', '其中 {0} 的出资可能从未到账，请先核对银行流水。'],
+
   may_lack_entries: ['An earlier version launched this event, and recorded no transfers. Book what you have paid already, and do not pay it again.', '本活动由旧版本启动，没有转账记录。已转出的款项请直接登记，不要重复转账。'],
   several_accounts: ['A sponsor has several accounts. Its statement shows the refund of each batch.', '有赞助商使用了多个账户，各批次的退款金额请见其对账单。'],
   'do.transferred': ['Book a transfer…', '登记已转账…'],

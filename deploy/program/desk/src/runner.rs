@@ -16,8 +16,10 @@ use admin::security::sign_in::{Confirmed, SignInRequest, secret_of};
 use bytes::Bytes;
 use http::Method;
 use office::Backend;
+use payment::balance::BalanceBook;
 use payment::payout::store;
 use serde_json::Value;
+use ticket::control::{EventRecord, EventState};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::manifest::signature_path;
@@ -108,6 +110,14 @@ impl Runner {
         error.map_or(Ok(()), Err)
     }
 
+    /// Returns true if an event has ended that is older than this instruction, such as one that was cancelled.
+    async fn was_launched_before(&self, event: &EventRecord) -> Result<bool> {
+        let entries = BalanceBook::read(self.desk.remote.kv()).await?.entries_of(event.build);
+        let times = entries.values().next().zip(self.case.confirmed.first());
+        Ok(event.state == EventState::Ended
+            && times.is_some_and(|(entry, asked)| entry.booked_ms < asked.at_ms))
+    }
+
     /// Returns true if an earlier run has done the deed, of which a repetition would not know. Fails if another
     /// amendment has come first.
     async fn is_done(&self) -> Result<bool> {
@@ -115,9 +125,12 @@ impl Runner {
         match &self.case.instruction.action {
             Action::Launch { plan, .. } => {
                 let events = access::records::events(desk.remote.kv()).await?;
-                let Some(event) = events.iter().find(|it| it.record.event == plan.event) else {
+                let Some(event) = events.iter().rfind(|it| it.record.event == plan.event) else {
                     return Ok(false);
                 };
+                if self.was_launched_before(&event.record).await? {
+                    return Ok(false);
+                }
                 self.has_plan(event.record.build, event.record.manifest, plan).await
             }
             Action::Amend { build, base, plan } => {

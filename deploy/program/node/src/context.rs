@@ -23,6 +23,7 @@ use ticket::id::BuildId;
 use ticket::manifest::{Manifest, Roster};
 use ticket::sign::VerifyingKey;
 use tokio::sync::watch;
+use world::Clock;
 use world::blocking::off_the_scheduler;
 use world::disk::Disk;
 use world::event_time::EventClock;
@@ -36,6 +37,7 @@ use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
 use crate::groups::pins::Pins;
 use crate::payments::Payments;
+use crate::payouts::balances::Bookkeeper;
 use crate::payouts::mandates::PayoutFacts;
 use crate::payouts::payer::PayerRole;
 use crate::payouts::rules::Build;
@@ -135,6 +137,10 @@ impl AdminContext {
 
     pub fn manifest(&self, edition: impl Into<Edition>) -> Result<(Manifest, Digest, VerifyingKey)> {
         off_the_scheduler(|| self.store.manifest(edition)).map_err(|error| self.elsewhere(&error))
+    }
+
+    pub(crate) fn bookkeeper(&self) -> Bookkeeper<'_> {
+        Bookkeeper { kv: &*self.kv, plans: &*self.store, now: self.clock.now() }
     }
 
     /// Returns the edition of a build that is in force, or was at its end. For a build that never ran, that

@@ -12,7 +12,7 @@ pub(crate) mod command;
 pub(crate) mod janitor;
 
 use admin::error::Result;
-use admin::money::deletion::{DAILY_LIMIT, Deletable, DeleteOutcome, DeleteRequest};
+use admin::money::deletion::{BALANCE, DAILY_LIMIT, Deletable, DeleteOutcome, DeleteRequest, RETURNS};
 use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::archive::Summary;
@@ -23,6 +23,7 @@ use ticket::id::BuildId;
 use world::{NodeId, UnixMs};
 
 use self::command::Step;
+use crate::payouts::balances::Bookkeeper;
 
 /// Returns what a second treasurer has to approve; `None` if the event is already deleted.
 pub(crate) async fn sentence(
@@ -50,6 +51,12 @@ pub(crate) async fn sentence(
     if request.accept.contains(DAILY_LIMIT) {
         sentence.push_str("; its payments of today will no longer count against users' daily limit");
     }
+    if request.accept.contains(BALANCE) {
+        sentence.push_str("; what is due to its sponsors stays their balance");
+    }
+    if request.accept.contains(RETURNS) {
+        sentence.push_str("; a payment that comes back can no longer be booked");
+    }
     Ok(Some(sentence))
 }
 
@@ -70,14 +77,19 @@ pub(crate) async fn judge(
 
 /// Writes the deletion record of a build, unless it has one.
 pub(crate) async fn delete(
-    (kv, node): (&dyn Kv, NodeId),
+    (books, node): (Bookkeeper<'_>, NodeId),
     build: BuildId,
     request: &DeleteRequest,
-    (by, now): (&str, UnixMs),
+    by: &str,
 ) -> Result<DeleteOutcome> {
+    let Bookkeeper { kv, now, .. } = books;
     let Some(Deletable { summary, .. }) = judge(kv, build, request, now).await? else {
         return Ok(DeleteOutcome { changed: false });
     };
+    // The balances outlast the books from which they follow.
+    if request.accept.contains(BALANCE) {
+        books.follow(build).await?;
+    }
     let Summary { event, mut totals, settled, .. } = summary;
     totals.paid = CashBook::read(kv, build).await?.paid_by_hand().unwrap_or(totals.paid);
     let archive = request.archive.id();

@@ -139,8 +139,8 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         }
         ("POST", words @ ["builds", build, "deletion"]) => {
             let request = parse_json(&receive(words, body).await?)?;
-            let asked = (by.as_str(), admin.clock.now());
-            json(Box::pin(deletion::delete((&*admin.kv, admin.node), parse(build)?, &request, asked)).await?)
+            let books = admin.bookkeeper();
+            json(Box::pin(deletion::delete((books, admin.node), parse(build)?, &request, &by)).await?)
         }
         (_, words @ ["pins", ..]) => Box::pin(pins(&admin, holder.as_ref(), words, body)).await,
         ("GET", ["time"]) => {
@@ -297,7 +297,7 @@ async fn change(
             Box::pin(change_authority(admin, words, body, by)).await
         }
         // What a treasurer's machine does: the guard has judged it, and written it down.
-        ("POST", ["money"]) => json(deeds::conclude(kv, by, &parse_json(body)?, now).await?),
+        ("POST", ["money"]) => json(deeds::conclude(admin.bookkeeper(), by, &parse_json(body)?).await?),
         ("POST", ["sessions"]) => json(sessions::change(kv, &parse_json(body)?, now).await?),
         ("POST", ["resources"]) => json(admin.resources.change(kv, &parse_json(body)?, now).await?),
         ("PUT", ["resources", "manifest"]) => {

@@ -3,6 +3,7 @@
 //! Not here: how a payer works (`payment::payout::payer`), and who may send which command about a purse
 //! (`authority/rights.rs`).
 
+pub(crate) mod balances;
 pub(crate) mod cash;
 pub(crate) mod mandates;
 pub(crate) mod payer;

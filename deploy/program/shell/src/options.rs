@@ -13,6 +13,7 @@ use clap::{ArgMatches, Args};
 use payment::archive::Archive;
 use ticket::sign::SigningKey;
 use tokio::runtime::Handle;
+use treasurer::balances::{self, Entries};
 use treasurer::build::{BuildDir, was_activated};
 use world::blocking::off_the_scheduler;
 use world::disk::{Disk, RealDisk};
@@ -215,7 +216,7 @@ pub fn open_archive(target: &Target, file: &Path, dir: &Path) -> Result<(Arc<Arc
     let named = load_without_nodes(target, dir)?;
     if !named.manifest.seeded && !was_activated(&named.records) {
         eprintln!(
-            "hongbao: warning: {} has no records of the event, such as later transfers. If a backup store has them, \
+            "hongbao: warning: {} has no records of the event, such as later entries of its cash book. If a backup store has them, \
              name its cluster with --dir",
             dir.display()
         );
@@ -227,6 +228,18 @@ pub fn open_archive(target: &Target, file: &Path, dir: &Path) -> Result<(Arc<Arc
         }
         archive => Ok((archive?, named)),
     }
+}
+
+/// Returns a build's entries for its sponsors, if the caller names a cluster with a backup store.
+pub async fn logged_balances(target: &Target, build: &BuildDir) -> Result<Entries> {
+    let Some(cluster) = target.cluster().ok().filter(|cluster| cluster.backup.is_some()) else {
+        return Ok(Entries::new());
+    };
+    let store = Connected::without_token(cluster, Arc::new(TcpNet)).store()?;
+    let logged = balances::logged(&store, build.manifest.build).await;
+    logged.map_err(|error| {
+        error.prefixed("reading later transfers (to read the archive alone, name no cluster)")
+    })
 }
 
 /// Tells the user if a command uses another directory than the named one, and returns the used one.

@@ -40,6 +40,9 @@ impl Names {
         let build = &self.build;
         let (batch, leaf) = match account {
             Account::Cash => return format!("Assets:Hongbao:{build}:Cash"),
+            Account::Balance(sponsor_id) => {
+                return format!("Liabilities:Hongbao:{build}:Sponsor{sponsor_id}:Balance");
+            }
             Account::Unopened(batch) => (batch, "Unopened"),
             Account::Pending(batch) => (batch, "Pending"),
             Account::Winners(batch) => (batch, "Winners"),

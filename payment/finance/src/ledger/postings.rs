@@ -12,8 +12,11 @@
 //!   moved         unopened   unopened     from one of a sponsor's batches to another
 //!   transferred   refund     cash         finance has booked its transfer
 //!   taken_back    refund     cash         the deposit never arrived
+//!   carried_over  refund     cash         it funds another event, in whose cash it appears
+//!   reversed      cash       balance      a transfer was wrong, or came back
 //! ```
-//! Cash is an asset. The other accounts are liabilities, and each batch has its own.
+//! Cash is an asset. The other accounts are liabilities. Each batch has its own, except for the balance: that is
+//! a sponsor's money beside its batches, and takes the place of their accounts.
 //!
 //! Invariant: a transaction moves one amount between two accounts, so it balances.
 
@@ -35,6 +38,8 @@ pub enum Account {
     Pending(BatchId),
     Winners(BatchId),
     Refund(BatchId),
+    /// By the sponsor's id.
+    Balance(u32),
 }
 
 impl Account {
@@ -56,6 +61,8 @@ pub enum Kind {
     Lapsed,
     Transferred,
     TakenBack,
+    CarriedOver,
+    Reversed,
 }
 
 impl Kind {
@@ -71,6 +78,8 @@ impl Kind {
             Kind::Moved => "moved",
             Kind::Transferred => "transferred",
             Kind::TakenBack => "taken_back",
+            Kind::CarriedOver => "carried_over",
+            Kind::Reversed => "reversed",
         }
     }
 }
@@ -82,6 +91,8 @@ pub struct Transaction {
     pub batch: BatchId,
     /// The batch that is credited. Only a move has another than `batch`.
     pub to: BatchId,
+    /// The sponsor whose balance it changes, in place of a batch's account.
+    pub sponsor_id: Option<u32>,
     pub amount: Fen,
     /// The id of the packet, the order or the amendment, and the user's. Both are empty in a sum.
     pub reference: String,
@@ -90,25 +101,44 @@ pub struct Transaction {
 
 impl Transaction {
     pub fn sum(date: Date, kind: Kind, batch: BatchId, amount: Fen) -> Transaction {
-        Transaction { date, kind, batch, to: batch, amount, reference: String::new(), user: String::new() }
+        Transaction {
+            date,
+            kind,
+            batch,
+            to: batch,
+            sponsor_id: None,
+            amount,
+            reference: String::new(),
+            user: String::new(),
+        }
+    }
+
+    pub fn of_balance(date: Date, kind: Kind, sponsor_id: u32, amount: Fen) -> Transaction {
+        Transaction { sponsor_id: Some(sponsor_id), ..Transaction::sum(date, kind, BatchId(0), amount) }
+    }
+
+    fn balance_or(&self, of_batch: Account) -> Account {
+        self.sponsor_id.map_or(of_batch, Account::Balance)
     }
 
     pub fn debit(&self) -> Account {
         match self.kind {
-            Kind::Funded | Kind::Returned => Account::Cash,
+            Kind::Funded | Kind::Returned | Kind::Reversed => Account::Cash,
             Kind::Moved | Kind::Opened | Kind::Credited | Kind::Refunded => Account::Unopened(self.batch),
-            Kind::Transferred | Kind::TakenBack => Account::Refund(self.batch),
+            Kind::Transferred | Kind::TakenBack | Kind::CarriedOver => {
+                self.balance_or(Account::Refund(self.batch))
+            }
             Kind::Paid | Kind::Lapsed => Account::Winners(self.batch),
         }
     }
 
     pub fn credit(&self) -> Account {
         match self.kind {
-            Kind::Funded | Kind::Moved => Account::Unopened(self.to),
+            Kind::Funded | Kind::Moved => self.balance_or(Account::Unopened(self.to)),
             Kind::Opened => Account::Pending(self.batch),
             Kind::Credited | Kind::Returned => Account::Winners(self.batch),
-            Kind::Paid | Kind::Transferred | Kind::TakenBack => Account::Cash,
-            Kind::Refunded | Kind::Lapsed => Account::Refund(self.batch),
+            Kind::Paid | Kind::Transferred | Kind::TakenBack | Kind::CarriedOver => Account::Cash,
+            Kind::Refunded | Kind::Lapsed | Kind::Reversed => self.balance_or(Account::Refund(self.batch)),
         }
     }
 }

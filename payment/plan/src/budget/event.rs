@@ -6,6 +6,7 @@
 //! Invariant: a finding about that script names the cell from which its line came.
 
 mod catalogue;
+mod deposits;
 mod draft;
 mod pages;
 mod percent;
@@ -19,14 +20,16 @@ pub(crate) use self::catalogue::CATALOGUE;
 pub(crate) use self::draft::{Draft, is_generated};
 use super::Budget;
 use super::findings::Findings;
-use super::form::{Form, PAGES, SETTINGS, SLOTS, Shape};
+use super::form::{DEPOSITS, Form, PAGES, SETTINGS, SLOTS, Shape};
 use super::workbook::{self, Tab};
 use crate::limits::UNPACKED_BYTES_MAX;
 
 /// Returns true for a workbook with a timetable or with settings.
 pub(crate) fn is_in(bytes: &[u8]) -> bool {
     let Ok(mut workbook) = Workbook::open(bytes, UNPACKED_BYTES_MAX) else { return false };
-    let has_event = |tabs: Vec<Tab>| tabs.iter().any(|tab| tab.is_visible && tab.shape.is_some());
+    let has_event = |tabs: Vec<Tab>| {
+        tabs.iter().any(|tab| tab.is_visible && tab.shape.is_some_and(|shape| shape != DEPOSITS))
+    };
     workbook.tabs().len() > 1 && workbook::tabs(&mut workbook).is_ok_and(has_event)
 }
 
@@ -54,6 +57,7 @@ fn draft_of(bytes: &[u8], budget: &Budget, findings: &mut Findings) -> Result<Dr
     let slots = form(SLOTS)?.ok_or_else(|| SLOTS.missing().of_file())?;
     let settings = form(SETTINGS)?.ok_or_else(|| SETTINGS.missing().of_file())?;
     let pages = form(PAGES)?;
+    let deposits = form(DEPOSITS)?;
 
     let mut draft = Draft::default();
     let zone = settings::write(&settings, &mut draft, findings);
@@ -61,7 +65,21 @@ fn draft_of(bytes: &[u8], budget: &Budget, findings: &mut Findings) -> Result<Dr
     if let Some(pages) = pages {
         pages::write(&pages, budget, &mut draft, findings);
     }
+    if let Some(deposits) = deposits {
+        deposits::write(&deposits, &mut draft, findings);
+    }
     Ok(draft)
+}
+
+/// Returns the script's tables for a workbook's deposits; `None` if it lists none.
+pub(crate) fn deposits_in(bytes: &[u8], findings: &mut Findings) -> Option<Draft> {
+    let mut workbook = Workbook::open(bytes, UNPACKED_BYTES_MAX).ok()?;
+    let tabs = workbook::tabs(&mut workbook).ok()?;
+    let sheet = workbook::whole(&mut workbook, sheet_with(DEPOSITS, &tabs, findings)?).ok()?;
+    let form = Form::read(sheet, DEPOSITS, findings).filter(|form| form.rows().next().is_some())?;
+    let mut draft = Draft::default();
+    deposits::write(&form, &mut draft, findings);
+    Some(draft)
 }
 
 fn sheet_with<'a>(shape: &Shape, tabs: &'a [Tab], findings: &mut Findings) -> Option<&'a str> {

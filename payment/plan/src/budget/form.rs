@@ -33,6 +33,9 @@ pub(crate) enum Field {
     Weight,
     Exposures,
     Link,
+    Deposit,
+    Arrived,
+    Reference,
 }
 
 /// One kind of table.
@@ -63,6 +66,12 @@ pub(crate) const PAGES: &Shape = &Shape {
     fields: &[Field::Sponsor, Field::Link, Field::Page, Field::Weight, Field::Exposures, Field::Note],
     marks: &[Field::Sponsor, Field::Page],
 };
+pub(crate) const DEPOSITS: &Shape = &Shape {
+    english: "deposits",
+    chinese: "到账记录",
+    fields: &[Field::Sponsor, Field::Deposit, Field::Arrived, Field::Reference, Field::Note],
+    marks: &[Field::Sponsor, Field::Deposit, Field::Reference],
+};
 
 impl Field {
     fn names(self) -> impl Iterator<Item = &'static str> {
@@ -80,15 +89,19 @@ impl Field {
             Field::Weight => "weight 权重",
             Field::Exposures => "exposures 承诺曝光量",
             Field::Link => "link 链接",
+            Field::Deposit => "deposit_yuan deposit 到账金额 入账金额",
+            Field::Arrived => "arrived_on date 到账日期 入账日期 日期",
+            Field::Reference => "reference 银行流水号 流水号",
         };
         names.split(' ')
     }
 
     fn meaning(self) -> Meaning {
         match self {
-            Field::Date | Field::Start | Field::End => Meaning::Time,
+            Field::Date | Field::Start | Field::End | Field::Arrived => Meaning::Time,
+            Field::Reference => Meaning::Account,
             Field::Share => Meaning::Percentage,
-            Field::Weight | Field::Exposures => Meaning::Quantity,
+            Field::Weight | Field::Exposures | Field::Deposit => Meaning::Quantity,
             Field::Slot | Field::Setting | Field::Value | Field::Note => Meaning::Text,
             Field::Page | Field::Sponsor | Field::Link => Meaning::Text,
         }
@@ -96,7 +109,16 @@ impl Field {
 
     /// Returns true if a cell that is merged over several rows holds for each of them. A share would be multiplied.
     fn may_be_merged(self) -> bool {
-        !matches!(self, Field::Slot | Field::Setting | Field::Page | Field::Share | Field::Exposures)
+        !matches!(
+            self,
+            Field::Slot
+                | Field::Setting
+                | Field::Page
+                | Field::Share
+                | Field::Exposures
+                | Field::Deposit
+                | Field::Reference
+        )
     }
 
     pub fn name(self, language: Language) -> &'static str {
@@ -143,7 +165,7 @@ impl Shape {
 }
 
 pub(super) fn shape_of(sheet: &Sheet) -> Option<&'static Shape> {
-    [SLOTS, SETTINGS, PAGES].into_iter().find(|shape| shape.header_in(sheet).is_some())
+    [SLOTS, SETTINGS, PAGES, DEPOSITS].into_iter().find(|shape| shape.header_in(sheet).is_some())
 }
 
 fn of_field(field: Field, fault: Fault) -> Fault {
@@ -177,7 +199,7 @@ impl Form {
                 findings.refuse(place, fault.zh(format!("{name} 这一列出现了两次"), "请删除其中一列"));
             }
         }
-        if shape == SETTINGS {
+        if shape == SETTINGS || shape == DEPOSITS {
             doubts::of_name(&sheet, findings);
             for title in &sheet.rows[..header_index] {
                 doubts::of_title(&sheet, title, findings);

@@ -8,7 +8,7 @@ use super::Budget;
 use crate::limits::AMOUNT_FEN_MAX;
 
 pub(super) const SPONSOR_ID: u32 = 1;
-pub(super) const ACCOUNT: &str = "own-funds";
+pub(super) const ACCOUNT: &str = ticket::deposit::OWN_FUNDS;
 pub(super) const UNDATED: &str = "undated";
 /// The smallest packet that every back end pays by default.
 const PAYABLE_FEN_MIN: u64 = 10;

@@ -16,7 +16,7 @@ fn template(language: Language) -> Template {
 }
 
 /// Returns the sheets of the Chinese template after edits like `时间表!C2=20:00|活动!B5=1`.
-fn edited(edits: &str) -> [Form; 4] {
+fn edited(edits: &str) -> [Form; 5] {
     let mut forms = template(Chinese).forms();
     for edit in edits.split_terminator('|') {
         let (sheet, rest) = edit.split_once('!').unwrap();
@@ -38,6 +38,33 @@ fn read(forms: &[Form]) -> Result<Plan, PlanErrors> {
 fn script(edits: &str) -> String {
     let plan = read(&edited(edits)).unwrap_or_else(|errors| panic!("{edits}: {errors}"));
     String::from_utf8(plan.script_bytes).unwrap()
+}
+
+const DEPOSIT: &str = "到账记录!A2=101|到账记录!B2=¥2,200.00|到账记录!C2=2027年1月20日|到账记录!D2=B-7|";
+
+#[test]
+fn a_row_of_deposits_needs_its_date_and_a_reference_of_its_own_unless_its_sum_is_zero() {
+    let listed =
+        read(&edited(&format!("{DEPOSIT}到账记录!A3=102|到账记录!B3=0"))).unwrap().script.listed_deposits();
+    let shown = listed.iter().map(|it| format!("{} {} {} {}", it.sponsor_id, it.fen, it.date, it.reference));
+    assert_eq!(Vec::from_iter(shown), ["101 2200.00 2027-01-20 B-7", "102 0.00  "]);
+    for (second, cell) in [("到账记录!D3=B-8", "C3"), ("到账记录!C3=2027-01-21|到账记录!D3=B-7", "D3")]
+    {
+        let errors = read(&edited(&format!("{DEPOSIT}到账记录!A3=102|到账记录!B3=5|{second}"))).unwrap_err();
+        assert!(errors.to_string().contains(cell), "{errors}");
+    }
+}
+
+#[test]
+fn a_script_cannot_hide_the_deposits_of_a_workbook() {
+    let with_script = |edits| {
+        parse(
+            ("b.xlsx", workbook(&edited(edits)).unwrap()),
+            ("s.toml", template(Chinese).script().into_bytes()),
+        )
+    };
+    with_script("").unwrap();
+    assert!(with_script(DEPOSIT).unwrap_err().to_string().contains("other deposits"));
 }
 
 #[test]

@@ -22,6 +22,9 @@ until = "2016-02-07T20:50:00"
 rules = { nothing_percent = 30, page_weight = { greeting = 5 }, shows = { logo = "video" } }
 "#;
 
+const DEPOSIT: &str =
+    "[[deposit]]\nsponsor_id = 13\nyuan = \"7.00\"\ndate = \"2016-01-02\"\nreference = \"B-1\"\n";
+
 /// A change of the small budget, and the finding: old text => new text | line: message; hint.
 const OF_THE_BUDGET: &str = r#"
 700.33,0.10 => 69.99,0.10 | 2: 700 packets of at least 0.10 need 70.00, but total_yuan is 69.99; lower count
@@ -293,8 +296,9 @@ proptest! {
     }
 }
 
-const SECTIONS: [&str; 9] = [
+const SECTIONS: [&str; 10] = [
     "[brand]",
+    "[[deposit]]",
     "[event]",
     "[instant]",
     "[[page]]",
@@ -359,6 +363,10 @@ const KEYS: &[(&str, &str, (&str, &str))] = &[
     ("[[window]] 1", "from", ("20:40:00", "20:30:00")),
     ("[[window]] 1", "until", ("20:50:00", "21:00:00")),
     ("[[window]] 1", "rules", ("nothing_percent = 30", "nothing_percent = 100")),
+    ("[[deposit]] 1", "sponsor_id", ("13\nyuan", "4294967295\nyuan")),
+    ("[[deposit]] 1", "yuan", ("\"7.00\"\ndate", "\"0.01\"\ndate")),
+    ("[[deposit]] 1", "date", ("2016-01-02", "1999-12-31")),
+    ("[[deposit]] 1", "reference", ("\"B-1\"", "\"x\"")),
 ];
 
 const CELLS: &[(&str, (&str, &str))] = &[
@@ -394,13 +402,20 @@ fn outcome(budget: &str, script: &str) -> String {
     let mut slots = manifest.slots;
     slots.iter_mut().for_each(|slot| slot.count /= 100);
     let many = (manifest.key_count > 10, built.instant > 0);
-    let rest = (manifest.batches, manifest.consolations, manifest.windows, manifest.campaign, even);
+    let rest = (
+        manifest.batches,
+        manifest.consolations,
+        manifest.windows,
+        manifest.campaign,
+        manifest.deposits,
+        even,
+    );
     format!("{:?}", (built.event, built.name, built.scheme, slots, limits, many, rest))
 }
 
 #[test]
 fn every_key_and_column_does_something_or_is_refused() {
-    let script = format!("{SCRIPT}{WINDOW}[brand]\n[terms]\n");
+    let script = format!("{SCRIPT}{WINDOW}{DEPOSIT}[brand]\n[terms]\n");
     let plain = outcome(BUDGET, &script);
     assert_eq!(outcome(BUDGET, &format!("# a comment\n{script}")), plain, "chance is left out");
     for (section, key, (old, new)) in KEYS {
@@ -425,7 +440,7 @@ fn no_key_or_column_is_forgotten_above() {
         keys.split(", ").map(str::to_owned).collect()
     };
     let names = SECTIONS.map(|header| header.trim_matches(['[', ']']));
-    let script = format!("{SCRIPT}{WINDOW}[brand]\n[terms]\n");
+    let script = format!("{SCRIPT}{WINDOW}{DEPOSIT}[brand]\n[terms]\n");
     assert_eq!(keys_of(format!("unheard_of = 1\n{script}")), names);
     let mut known = BTreeSet::new();
     for header in SECTIONS {

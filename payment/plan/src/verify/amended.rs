@@ -109,12 +109,13 @@ fn check_inputs(before: &Manifest, manifest: &Manifest, plan: &Plan) -> Result<(
     let is_complete = has_rows
         && has_slots
         && has_terms
+        && asked.deposits == manifest.deposits
         && has_campaign(manifest, plan)
         && plan.scheme(&manifest.scheme).is_some();
     if is_complete {
         Ok(())
     } else {
-        Err("its batches, slots, pages, limits or campaign do not match its inputs".to_owned())
+        Err("its batches, slots, pages, limits, deposits or campaign do not match its inputs".to_owned())
     }
 }
 

@@ -95,6 +95,7 @@ pub enum FinishOutcome {
 fn new_grace_end(event: &EventRecord, grace_ms: Option<u64>, now: UnixMs) -> Option<UnixMs> {
     let end_after = |grace_ms| UnixMs(now.0.saturating_add(grace_ms)).min(event.last_ticket_ends());
     match event.state {
+        _ if event.is_still_to_come(now) => Some(now),
         EventState::Open | EventState::Paused => Some(end_after(grace_ms.unwrap_or(event.open_grace_ms))),
         EventState::Closed => {
             let until = event.opens_until_ms?;
@@ -178,7 +179,7 @@ impl<'a> Procedure<'a> {
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
                 return Ok(FinishOutcome::Waiting(wait));
             }
-            if !self.money.is_refunded().await? || self.treasurer().cash_book().await?.lacks_refund() {
+            if !self.money.is_refunded().await? || self.treasurer().lacks_refund_entries().await? {
                 self.step("refunding the sponsors");
                 Box::pin(self.money.refund_recorded(self.connected)).await?;
             }

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use admin::api::history::EventList;
+use admin::api::history::EventSummary;
 use admin::api::{Accept, EventOutcome, EventReport};
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Reason, Result};
@@ -65,11 +66,12 @@ pub struct LaunchOptions {
     pub delay: Duration,
 }
 
-/// Refuses the id of an earlier event. The same workbook would hand out its whole budget a second time.
+/// Refuses the id of an earlier event that was not cancelled. The same workbook would hand out its whole budget a second time.
 pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
     let EventList { events, .. } = connected.get("/v1/events").await?;
-    let Some(earlier) = events.iter().find(|earlier| earlier.event.as_deref() == Some(id)) else {
-        return check_id_was_not_lost(connected, id).await;
+    let mut namesakes = events.iter().filter(|earlier| earlier.event.as_deref() == Some(id));
+    let Some(earlier) = namesakes.find(|earlier| !earlier.was_cancelled()) else {
+        return check_id_was_not_lost(connected, id, &events).await;
     };
     let message = format!(
         "event {} has run here before (build {}), and this would hand out a whole budget again: for a new \
@@ -82,10 +84,11 @@ pub async fn check_id_is_new(connected: &Connected, id: &str) -> Result<()> {
 }
 
 /// Refuses the id of an event that only the backup store knows, because the cluster was restored from before it.
-async fn check_id_was_not_lost(connected: &Connected, id: &str) -> Result<()> {
+async fn check_id_was_not_lost(connected: &Connected, id: &str, known: &[EventSummary]) -> Result<()> {
     let store = connected.store()?;
     store.refresh().await?;
-    for earlier in store.builds()?.iter().filter(|stored| stored.event == id) {
+    let is_known = |build| known.iter().any(|event| event.build == build);
+    for earlier in store.builds()?.iter().filter(|stored| stored.event == id && !is_known(stored.build)) {
         let records = store.records(earlier.build);
         records.refresh().await?;
         if began_elsewhere(&records, connected) {

@@ -1,14 +1,13 @@
 //! Reads the money of a closed event that has not reached its owner yet, from which the next command follows.
 
-use std::time::Duration;
-
 use admin::api::history::{EventSummary, Stage};
 use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{ErrorKind, Result};
+use admin::money::balances::due_to_sponsors;
 use admin::money::payout::{self, PayoutsReport};
 use kvsvr::api::Kv;
-use payment::cash::{CashBook, Fact, Way};
-use payment::payout::settings::{DAY, Settings};
+use payment::cash::Way;
+use payment::payout::settings::Settings;
 use ticket::id::BuildId;
 
 use super::next::Remains;
@@ -17,9 +16,6 @@ use crate::build::BuildDir;
 use crate::cash;
 use crate::payout::bank_files::has_unsent_orders;
 use crate::payout::overdue::Overdue;
-
-/// Time after an export in which a bank pays the file, and returns what it cannot deliver.
-const RETURNED_WITHIN: Duration = DAY.saturating_mul(10);
 
 /// Reads what an event's payouts wait for, and what is left to do after its refund. `directory` has the entries of
 /// the cash book that a restore has lost.
@@ -37,8 +33,7 @@ pub async fn open_money(
     let Some(directory) = directory.filter(|_| event.state == Stage::Refunded) else {
         return Ok((wait, Remains::unknown(event)));
     };
-    let book = cash::read(kv, directory).await?;
-    Ok((wait, remains(connected, &report, event, &book).await?))
+    Ok((wait, remains(connected, kv, &report, event, directory).await?))
 }
 
 /// Reads what a build's payouts wait for; `None` if nothing that was released is unpaid.
@@ -74,19 +69,19 @@ pub(super) async fn read(
 /// Reads what is left to do for a refunded event.
 pub async fn remains(
     connected: &Connected,
+    kv: &dyn Kv,
     report: &PayoutsReport,
     event: &EventSummary,
-    book: &CashBook,
+    directory: &BuildDir,
 ) -> Result<Remains> {
-    let returned = event.funds.refunded_fen.checked_add(event.paid.lapsed_fen);
-    let returned = returned.context(ErrorKind::Unverified, "adding up the refunds")?;
-    let mut remains = Remains { to_transfer: book.returns(None, returned).due_fen, ..Remains::default() };
+    let book = cash::read(kv, directory).await?;
+    let totals = [event.funds.credited_fen, event.funds.refunded_fen, event.paid.lapsed_fen];
+    let to_transfer = due_to_sponsors(kv, event.build, totals, &book).await?;
+    let mut remains = Remains { to_transfer, ..Remains::default() };
     match report.of_build(event.build) {
         Some(payouts) => {
             remains.unreleased = payout::unreleased(connected, payouts).await?;
-            let last_file = book.bank_files().last().and_then(|file| book.booked_ms(&Fact::BankFile(file)));
-            let deadline_ms = payouts.mandate.terms().deadline_ms;
-            remains.returns_until = last_file.map(|at| at.plus(RETURNED_WITHIN)).max(Some(deadline_ms));
+            remains.returns_until = Some(book.returns_until(payouts.mandate.terms().deadline_ms));
         }
         None if book.paid_by_hand().is_some() => {}
         None if matches!(book.way(), Some(Way::Through(_))) => remains.unreleased = event.funds.credited_fen,

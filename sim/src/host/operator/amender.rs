@@ -23,6 +23,7 @@ use plan::{AmendOptions, BuildError, Watch};
 use rand::RngExt;
 use ticket::amendment::Progress;
 use ticket::control::EventRecord;
+use ticket::digest::Digest;
 use ticket::edition::Edition;
 use ticket::id::SlotNo;
 use ticket::rules::{UNSET, sponsor_key};
@@ -36,6 +37,8 @@ use super::cashier::Cashier;
 use super::{AGAIN_AFTER, Tools, set, until};
 use crate::editions::KnownEdition;
 use crate::env::disk::SimDisk;
+use crate::env::time;
+use crate::event::deposits::{Deposits, funded};
 use crate::event::terms::Terms;
 use crate::event::{in_real_directory, read_tree, write_tree};
 use crate::host::pause;
@@ -98,7 +101,7 @@ pub(crate) fn plan_amended(
 ) -> Result<BuildDir, OpError> {
     let tree = in_real_directory(|scratch| {
         export(disk, base, &scratch.join("old"))?;
-        read_tree(&run_planner(scratch, terms, progress, seed)?)
+        read_tree(&run_planner(scratch, Deposits::of(&base.manifest), terms, progress, seed)?)
     })?;
     write_tree(disk, out, &tree);
     Ok(base.load_relative(out).expect("the planner's directory can be loaded"))
@@ -106,16 +109,25 @@ pub(crate) fn plan_amended(
 
 /// Amends the build in `scratch/old`, and returns the new directory. Panics if the planner fails for any reason
 /// but that the changes are not possible.
-fn run_planner(scratch: &Path, terms: &Terms, progress: Progress, seed: Seed) -> Result<PathBuf, OpError> {
+fn run_planner(
+    scratch: &Path,
+    mut deposits: Deposits,
+    terms: &Terms,
+    progress: Progress,
+    seed: Seed,
+) -> Result<PathBuf, OpError> {
     let budget = scratch.join("budget.csv");
     let script = scratch.join("script.toml");
     fs::write(&budget, terms.budget_csv()).context(ErrorKind::Other, "writing the budget")?;
-    fs::write(&script, terms.script()).context(ErrorKind::Other, "writing the script")?;
+    let write_script = |deposits: &Deposits| {
+        fs::write(&script, deposits.listed_in(terms.script())).context(ErrorKind::Other, "writing the script")
+    };
+    write_script(&deposits)?;
     let clock = ManualClock::at(progress.now_ms);
     let options = AmendOptions {
         build: scratch.join("old"),
         budget: Some(budget),
-        script: Some(script),
+        script: Some(script.clone()),
         scheme: None,
         out: scratch.join("new"),
         progress,
@@ -123,6 +135,13 @@ fn run_planner(scratch: &Path, terms: &Terms, progress: Progress, seed: Seed) ->
         jobs: 1,
         seed: Some(seed),
     };
+    // If the sketch fails, so does the amendment.
+    if let Ok(sketch) = plan::sketch_amendment(&options) {
+        let mut totals = funded(&sketch.after);
+        totals.extend(terms.totals_fen());
+        deposits.top_up(totals, &Digest::of(&seed.0).to_string(), time::elapsed_ms());
+        write_script(&deposits)?;
+    }
     match plan::amend(&options, Watch { clock: &clock, progress: &|_| {}, stop: &|| false }) {
         Ok(_) => Ok(options.out),
         // The name of a temporary directory must not reach the trace.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: sponsors pay what their budget's rows add up to. Finance pays and files what its files say.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,6 +21,7 @@ use ticket::campaign::TaxRate;
 use ticket::money::Fen;
 use ticket::user::Login;
 use ticket::view_counts::ViewCounts;
+use treasurer::balances::{self, SponsorBooking};
 use treasurer::cash::{self, Booking};
 use world::text::Language;
 
@@ -38,28 +39,15 @@ fn unread(error: impl Into<FinanceError>) -> OpError {
 }
 
 impl Operator {
-    /// Has each sponsor pay what the budget in force needs beyond his earlier payments.
+    /// Has the sponsors pay the deposits that the plan in force is the first to list.
     pub(super) fn pay_in(&self, number: usize) {
-        let (dir, terms) = self.events[number].editions.last().expect("an event has a plan");
-        let deposits = dir.manifest.amendment().map_or(&[][..], |amendment| &amendment.changes.deposits);
+        let mut editions = self.events[number].editions.iter().rev();
+        let (dir, terms) = editions.next().expect("an event has a plan");
+        let paid = editions.next().map_or(0, |(earlier, _)| earlier.manifest.deposits.len());
         let cash = &mut self.seen(number).cash;
         cash.sponsors.extend(terms.sponsors());
-        for sponsor in terms.sponsors().map(|(_, sponsor)| sponsor).collect::<BTreeSet<u32>>() {
-            let account = cash.accounts.entry(sponsor).or_default();
-            let asked = deposits.iter().filter(|deposit| deposit.sponsor_id == sponsor);
-            account.paid_in += match terms.total_fen(sponsor) {
-                Some(total) => total.saturating_sub(account.paid_in - account.got_back),
-                None => asked.map(|deposit| deposit.amount_fen.get()).sum(),
-            };
-        }
-    }
-
-    /// Returns the deposits of the newest amendment, as its withdrawal tells finance to.
-    pub(super) fn return_undone_deposits(&self, number: usize) {
-        let amendment = self.dir(number).manifest.amendment();
-        for deposit in amendment.into_iter().flat_map(|amendment| &amendment.changes.deposits) {
-            self.seen(number).cash.accounts.entry(deposit.sponsor_id).or_default().got_back +=
-                deposit.amount_fen.get();
+        for deposit in &dir.manifest.deposits[paid..] {
+            cash.accounts.entry(deposit.sponsor_id).or_default().paid_in += deposit.fen.get();
         }
     }
 
@@ -80,6 +68,7 @@ impl Operator {
                 kv: Arc::clone(&sources.kv),
                 queue: Arc::clone(&sources.queue),
                 is_running: event.is_some_and(|event| event.accepts_opens(now)),
+                accounts: balances::read(&*sources.kv, dir, &cash, now).await?,
                 has_backend: cash.way() != Some(Way::ByHand),
                 cash,
                 now,
@@ -139,7 +128,8 @@ impl Operator {
             }
             self.seen(number).cash.accounts.entry(sponsor_id).or_default().got_back += due.get();
             let reference = format!("T-{}", time::elapsed_ms());
-            self.book_cash(number, &Booking::Transferred { sponsor_id, fen: Some(due), reference }).await?;
+            let booking = SponsorBooking::Transferred(due);
+            self.book_cash(number, &Booking::OfSponsor { sponsor_id, booking, reference }).await?;
         }
         Ok(())
     }

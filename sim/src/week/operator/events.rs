@@ -9,6 +9,7 @@ use admin::api::{EventRequest, Step};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event::amendment::AmendRequest;
+use admin::money::deletion::{BALANCE, RETURNS};
 use admin::{clients, event};
 use payment::open::route_of;
 use payment::payout::settings::next_midnight;
@@ -64,7 +65,7 @@ impl Operator {
         self.close_events().await?;
         let number = self.events.len();
         let knobs = self.next_knobs();
-        let minted = Minted::mint(self.chance.random(), &knobs, &[])?;
+        let minted = Minted::mint_later(self.chance.random(), &knobs, time::elapsed_ms())?;
         write_tree(&self.disk, &backup(number), &minted.build);
         if launch == Launch::Unseeded {
             self.unseed(&backup(number))?;
@@ -184,7 +185,6 @@ impl Operator {
             return Ok(None);
         }
         self.take_back(self.dir(number)).await?;
-        self.return_undone_deposits(number);
         self.events[number].editions.pop();
         self.push(self.dir(number)).await?;
         self.note_funding(number);
@@ -294,7 +294,8 @@ impl Operator {
         let money = treasurer.money();
         let path = folder(number).join(ARCHIVE);
         let archive = self.command(async |connected| archive::write(money, connected, &path).await).await?;
-        let accept: BTreeSet<String> = self.acceptable().iter().map(ToString::to_string).collect();
+        let mut accept: BTreeSet<String> = self.acceptable().iter().map(ToString::to_string).collect();
+        accept.extend([BALANCE, RETURNS].map(str::to_owned));
         let attempt = async |connected: &Connected| {
             CheckedDeletion::new(money, connected, &archive, accept.clone()).await?.send(connected).await
         };

@@ -19,7 +19,7 @@ use treasurer::lifecycle::launch::{Found, LaunchInputs, LaunchOptions, judge_exi
 use super::frontend::procedure;
 use super::{Done, Operator, Phase, not_yet};
 use crate::drill::Slots;
-use crate::env::time::EPOCH_MS;
+use crate::env::time::{self, EPOCH_MS};
 use crate::event::{Minted, write_tree};
 use crate::knobs::Knobs;
 use crate::week::outside::now;
@@ -135,7 +135,11 @@ impl Operator {
         let knobs = Knobs { packets: self.knobs.packets.map(|count| count + 1), ..self.next_knobs() };
         let path = original(self.events.len());
         self.disk.remove_tree(&path);
-        write_tree(&self.disk, &path, &Minted::mint(self.chance.random(), &knobs, &[])?.build);
+        write_tree(
+            &self.disk,
+            &path,
+            &Minted::mint_later(self.chance.random(), &knobs, time::elapsed_ms())?.build,
+        );
         // Finance's builds have no seed. A launch never moves a seeded one, whose activation leaves no mark.
         let build = self.unseed(&path)?;
         Ok(Some(format!("build {build} is left in {}", path.display())))

@@ -77,6 +77,14 @@ pub struct EventSummary {
     pub amendment_count: usize,
 }
 
+impl EventSummary {
+    /// Returns true if it has ended without handing anything out.
+    pub fn was_cancelled(&self) -> bool {
+        let is_refunded = matches!(self.state, Stage::Refunded | Stage::Deleting | Stage::Deleted);
+        is_refunded && self.funds.credited_fen.is_zero()
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EventList {
     /// The newest first.

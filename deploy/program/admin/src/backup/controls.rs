@@ -16,7 +16,7 @@ use payment::payout::log::PayoutLog;
 use payment::payout::mandate::{self, Pause};
 use payment::payout::{lasting, store};
 use payment::records::StoreFault;
-use payment::restored;
+use payment::{balance, restored};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::control::{
@@ -46,8 +46,10 @@ pub const WITHDRAWN_PREFIX: &str = "hongbao/withdrawn/";
 /// The records that a restored cluster gets in place of its snapshot's, by the beginnings of their keys.
 pub const REPLACED: [&str; 7] =
     [PEOPLE_PREFIX, DELAY_PREFIX, REVOKED_KEY, SALTS_KEY, SESSIONS_KEY, RESOURCES_KEY, lasting::PREFIX];
-/// The records that it gets if its snapshot lacks them. With these, it can verify the later journals of issue.
-pub const ADDED: [&str; 5] = [ISSUER_PREFIX, ENDORSEMENT_PREFIX, NAME_KEY, PASSKEY_PREFIX, WITHDRAWN_PREFIX];
+/// The records that it gets if its snapshot lacks them. With these, it can verify the later journals of issue, and
+/// knows the sponsors' balances.
+pub const ADDED: [&str; 6] =
+    [ISSUER_PREFIX, ENDORSEMENT_PREFIX, NAME_KEY, PASSKEY_PREFIX, WITHDRAWN_PREFIX, balance::PREFIX];
 /// The records that a restore has rules of its own for.
 const JUDGED: [&str; 4] = [EVENT_KEY, PAST_PREFIX, KEY_LIST_PREFIX, APPROVAL_PREFIX];
 

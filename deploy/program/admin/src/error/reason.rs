@@ -189,6 +189,24 @@ pub enum Reason {
     ExceedsDue {
         fen: Fen,
     },
+    /// A sponsor's deposits and balances lack this much.
+    Uncovered {
+        fen: Fen,
+    },
+    /// This sum has two readings, because a budget has listed no deposits.
+    DepositsNeeded {
+        fen: Fen,
+    },
+    /// This sum is still due to the event's sponsors.
+    RefundsDue {
+        build: BuildId,
+        fen: Fen,
+    },
+    /// A payment of the event can still come back.
+    ReturnsPossible {
+        build: BuildId,
+        until_ms: UnixMs,
+    },
 
     /// The build was restored from a snapshot, and has not caught up.
     Behind {

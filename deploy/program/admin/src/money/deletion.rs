@@ -23,13 +23,18 @@ use world::{NodeId, UnixMs};
 use crate::advice::{Command, Next};
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, OpError, Reason, Result};
+use crate::money::balances::due_to_sponsors;
 use crate::money::restored::check_caught_up;
-use crate::text::{finish_hint, title_of};
+use crate::text::{finish_hint, local_time, title_of};
 
 /// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
 pub const UNRELEASED: &str = "unreleased";
 /// The kind of objection to payments that still count against their users' daily limit.
 pub const DAILY_LIMIT: &str = "daily_limit";
+/// The kind of objection to balances that are still due to sponsors.
+pub const BALANCE: &str = "balance";
+/// The kind of objection to payments that can still come back.
+pub const RETURNS: &str = "returns";
 
 /// The body of `POST /v1/builds/{build}/deletion`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -112,6 +117,7 @@ impl DeleteRequest {
         let summary = self.archive.open()?;
         let Refunded { record, balances } = Refunded::read(kv, build).await?;
         let event = record.as_ref().map_or_else(|| summary.event.clone(), title_of);
+        let timezone = record.as_ref().map(|event| event.timezone.clone()).unwrap_or_default();
         let is_signed =
             record.is_none_or(|it| (it.signer, it.manifest) == (summary.signer, summary.manifest));
         ErrorKind::Unverified.unless(summary.build == build && is_signed, || {
@@ -132,7 +138,8 @@ impl DeleteRequest {
                 .because(Reason::ArchiveOutdated { build })
                 .advising(Command::EventArchive.of(build)));
         }
-        let by_hand = CashBook::read(kv, build).await?.paid_by_hand().unwrap_or_default();
+        let cash = CashBook::read(kv, build).await?;
+        let by_hand = cash.paid_by_hand().unwrap_or_default();
         let unreleased = balances.unreleased().checked_sub(by_hand).unwrap_or_default();
         if !unreleased.is_zero() {
             self.check_unreleased(kv, &summary, &event, unreleased, now).await?;
@@ -147,7 +154,44 @@ impl DeleteRequest {
             )
         })?;
         check_no_leak(kv, &summary, &event).await?;
+        self.check_book_closed(kv, build, (&event, &timezone), (&balances, &cash), now).await?;
         Ok(Deletable { summary, unreleased })
+    }
+
+    /// Refuses while money is due to a sponsor, or can come back.
+    async fn check_book_closed(
+        &self,
+        kv: &dyn Kv,
+        build: BuildId,
+        (event, timezone): (&str, &str),
+        (balances, cash): (&Balances, &CashBook),
+        now: UnixMs,
+    ) -> Result<()> {
+        let due =
+            due_to_sponsors(kv, build, [balances.credited, balances.refunded, balances.payouts.lapsed], cash)
+                .await?;
+        if !due.is_zero() && !self.accept.contains(BALANCE) {
+            let message = format!(
+                "{due} yuan of event {event} are not booked as transferred to its sponsors: see `hongbao refund \
+                 show`. To keep that money as their balance, add --accept {BALANCE} and your reason as --reason"
+            );
+            return Err(
+                OpError::new(ErrorKind::Refused, message).because(Reason::RefundsDue { build, fen: due })
+            );
+        }
+        if let Some(mandate) = records::get::<Mandate>(kv, &mandate_key(build)).await? {
+            let until_ms = cash.returns_until(mandate.record.terms().deadline_ms);
+            if now <= until_ms && !self.accept.contains(RETURNS) {
+                let message = format!(
+                    "a payment of event {event} can come back until {}, and could not be booked after a deletion. To \
+                     take that risk, add --accept {RETURNS} and your reason as --reason",
+                    local_time(until_ms, timezone)
+                );
+                let reason = Reason::ReturnsPossible { build, until_ms };
+                return Err(OpError::new(ErrorKind::Refused, message).because(reason));
+            }
+        }
+        Ok(())
     }
 
     async fn check_unreleased(

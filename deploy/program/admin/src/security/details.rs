@@ -206,6 +206,8 @@ pub enum StepKind {
     BookPaidByHand,
     BookTransfer,
     TakeDepositBack,
+    ReverseTransfer,
+    ConfirmBalance,
     /// Only the request's sentence describes it. A later version's kinds are read as this.
     #[serde(other)]
     Other,
@@ -314,6 +316,12 @@ pub enum FigureName {
     /// The sum of an entry for the cash book.
     Amount,
     Reference,
+    /// A listed deposit that the plan books. One without a text sums up those that are left out.
+    Deposit,
+    /// The sponsors' totals that count as deposits, because the budget lists none.
+    AssumedDeposits,
+    /// The money that the plan takes from balances of earlier events.
+    FromBalances,
     /// A figure of a later version.
     #[default]
     #[serde(other)]

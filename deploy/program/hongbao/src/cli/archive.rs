@@ -7,6 +7,7 @@ use std::time::Duration;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::deletion::{self, DAILY_LIMIT, Progress, UNRELEASED};
+use admin::money::deletion::{BALANCE, RETURNS};
 use admin::text::event_title;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
@@ -23,7 +24,6 @@ use ticket::id::BuildId;
 use ticket::money::yuan;
 use ticket::sign::VerifyingKey;
 use treasurer::archive;
-use treasurer::build::BuildDir;
 use treasurer::deletion::CheckedDeletion;
 use treasurer::money::Money;
 use world::NodeId;
@@ -63,8 +63,9 @@ pub enum ArchiveCommand {
     },
     /// Delete an archived event from every node, for good
     ///
-    /// The event must be refunded and owe no payouts, and its archive must be current. Nodes that are down
-    /// delete their part when they return. Repeat the command to see how far the nodes have come.
+    /// The event must be refunded and owe nothing, no payment may still come back, and its archive must be
+    /// current. Nodes that are down delete their part when they return.
+    /// Repeat the command to see how far the nodes have come.
     Delete(DeleteArgs),
 }
 
@@ -75,7 +76,8 @@ pub struct DeleteArgs {
     /// File that `event archive` wrote
     #[arg(long, value_name = "FILE")]
     archive: PathBuf,
-    /// Delete despite findings of this kind, `unreleased` credits, or users' `daily_limit`. The approval names them
+    /// Delete despite findings of this kind, `unreleased` credits, users' `daily_limit`, sponsors' `balance`, or
+    /// possible `returns`. The approval names them
     #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds(), hide_possible_values = true)]
     accept: Vec<String>,
     /// Check every condition, and change nothing
@@ -93,7 +95,7 @@ pub struct DeleteArgs {
 
 fn kinds() -> PossibleValuesParser {
     let findings = FindingKind::ALL.map(FindingKind::name);
-    PossibleValuesParser::new(findings.into_iter().chain([UNRELEASED, DAILY_LIMIT]))
+    PossibleValuesParser::new(findings.into_iter().chain([UNRELEASED, DAILY_LIMIT, BALANCE, RETURNS]))
 }
 
 /// Runs the commands. Exits with 4 if an archive is outdated, 7 if it is too early, and 8 if an archive was
@@ -195,7 +197,6 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
         eprintln!("hongbao: comparing the archive with the cluster");
         let accept = args.accept.into_iter().collect();
         let deletion = CheckedDeletion::new(&money, &connected, &archive, accept).await?;
-        warn_of_unbooked_refunds(&money, &directory).await?;
         let preview = format!(
             "event {title}: {}\nEvery node would delete its files, keys, rows, purses and users' names for good. \
              The backup store would follow within eight days. Only {} and the build directory would remain",
@@ -235,19 +236,6 @@ fn store_line(connected: &Connected, build: BuildId) -> String {
         ),
         None => line.to_owned(),
     }
-}
-
-async fn warn_of_unbooked_refunds(money: &Money, directory: &BuildDir) -> Result<()> {
-    let returned = payment::cash::returned(&money.statement().await?.total);
-    let book = treasurer::cash::read(&*money.sources().kv, directory).await?;
-    let due = book.returns(None, returned).due_fen;
-    if !due.is_zero() {
-        eprintln!(
-            "hongbao: warning: {due} yuan are not booked as transferred to sponsors, and after a deletion their \
-             statements show that as due for good: see `hongbao refund show`"
-        );
-    }
-    Ok(())
 }
 
 async fn await_nodes(connected: &Connected, build: BuildId, patience: Duration) -> Progress {

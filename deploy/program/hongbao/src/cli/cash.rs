@@ -1,4 +1,5 @@
-//! `hongbao refund transferred|take-back` and `hongbao payout by-hand|reroute`: add an entry to an event's cash book.
+//! `hongbao refund transferred|take-back|reverse|confirm` and `hongbao payout by-hand|reroute`: add an entry to an
+//! event's cash book.
 //!
 //! Not here: which entries are allowed (`treasurer::cash`).
 
@@ -6,13 +7,13 @@ use admin::error::Result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use finance::sponsor::find_sponsor;
+use payment::balance::Accounts;
 use payment::cash::{Fact, RefundPart};
 use serde_json::json;
 use shell::options::Why;
 use shell::output::{Format, print};
 use shell::place::Place;
-use ticket::money::Fen;
-use treasurer::build::BuildDir;
+use treasurer::balances::SponsorBooking;
 use treasurer::cash::{Booking, BookingPlan};
 use treasurer::release::Treasurer;
 use world::text::printable;
@@ -39,7 +40,7 @@ pub struct SponsorArgs {
     /// The sponsor's id or code in the budget
     #[arg(long, value_name = "ID")]
     sponsor: String,
-    /// The bank's number of the transfer, or your own. The same one is never booked twice for a sponsor
+    /// The bank's number of the transfer, or your own. The same one is booked once for a sponsor and event
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reference: String,
     #[command(flatten)]
@@ -47,23 +48,11 @@ pub struct SponsorArgs {
 }
 
 impl SponsorArgs {
-    /// Runs `refund transferred`.
-    pub(super) async fn transferred(self, fen: Option<Fen>, format: Format) -> Result<()> {
-        let booking = |sponsor_id, reference| Booking::Transferred { sponsor_id, fen, reference };
-        self.run(booking, format).await
-    }
-
-    /// Runs `refund take-back`.
-    pub(super) async fn take_back(self, fen: Fen, format: Format) -> Result<()> {
-        let booking = |sponsor_id, reference| Booking::TakenBack(RefundPart { sponsor_id, fen, reference });
-        self.run(booking, format).await
-    }
-
-    async fn run(self, booking: impl FnOnce(u32, String) -> Booking, format: Format) -> Result<()> {
+    pub(super) async fn run(self, booking: SponsorBooking, format: Format) -> Result<()> {
         let SponsorArgs { sponsor, reference, booking: args } = self;
-        let of_sponsor = |build: &BuildDir| {
-            let sponsor_id = find_sponsor(&build.manifest, &sponsor).map_err(failure)?;
-            Ok(booking(sponsor_id, reference))
+        let of_sponsor = async |treasurer: &Treasurer| {
+            let sponsor_id = find_sponsor(&treasurer.accounts().await?, &sponsor).map_err(failure)?;
+            Ok(Booking::OfSponsor { sponsor_id, booking, reference })
         };
         args.run(of_sponsor, format).await
     }
@@ -73,14 +62,16 @@ impl BookingArgs {
     /// Books an entry. Exits with 7 if it is not allowed, or an approval is missing.
     pub(super) async fn run(
         self,
-        booking: impl FnOnce(&BuildDir) -> Result<Booking>,
+        booking: impl AsyncFnOnce(&Treasurer) -> Result<Booking>,
         format: Format,
     ) -> Result<()> {
         let (connected, build) = self.place.open()?;
-        let booking = booking(&build)?;
         let treasurer = Treasurer::connect(&connected, &build).await?;
+        let booking = booking(&treasurer).await?;
         let plan = treasurer.plan_booking(&connected, &booking).await?;
-        let entry = printable(&format!("event {}: {}", build.title(), describe(&plan, &build)));
+        let accounts =
+            if plan.fact.refund_part().is_some() { treasurer.accounts().await? } else { Accounts::new() };
+        let entry = printable(&format!("event {}: {}", build.title(), describe(&plan, &accounts)));
         let event = &build.manifest.event;
         if !self.dry_run {
             if plan.is_new {
@@ -108,8 +99,8 @@ impl BookingArgs {
     }
 }
 
-fn describe(plan: &BookingPlan, build: &BuildDir) -> String {
-    let sponsor = |id: &u32| build.manifest.sponsor_label(*id);
+fn describe(plan: &BookingPlan, accounts: &Accounts) -> String {
+    let sponsor = |id: &u32| &accounts[id].holder.label;
     match &plan.fact {
         Fact::Way { way, .. } if plan.revises_terms => format!("the money that has not left is paid {way}"),
         Fact::Way { way, .. } if plan.is_new => {
@@ -131,6 +122,15 @@ fn describe(plan: &BookingPlan, build: &BuildDir) -> String {
                 "{fen} yuan of sponsor {} never arrived, and are not refunded ({reference})",
                 sponsor(sponsor_id)
             )
+        }
+        Fact::Reversed(RefundPart { sponsor_id, fen, reference }) => {
+            format!(
+                "the transfer {reference} is reversed, so {fen} yuan are due to sponsor {} again",
+                sponsor(sponsor_id)
+            )
+        }
+        Fact::Confirmed(RefundPart { sponsor_id, fen, reference }) => {
+            format!("the {fen} yuan of sponsor {} are confirmed ({reference})", sponsor(sponsor_id))
         }
     }
 }

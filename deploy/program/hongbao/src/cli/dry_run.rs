@@ -68,7 +68,8 @@ mod tests {
              event list, event show, event verify, key list, kv get, kv log inspect, kv member list, \
              kv snapshot status, kv watch, node list, packet trace, payout show, \
              payout status, payout verify, person list, plan check, plan diff, plan show, plan verify, queue peek, \
-             queue stats, refund show, report verify, resource status, resource verify, rules history, rules show, \
+             queue stats, refund balances, refund show, report verify, resource status, resource verify, rules history, \
+             rules show, \
              session check, session keys list, slot list, sponsor list, status, switch list, tls show, token issue, \
              user show, zone list",
         ),

@@ -3,6 +3,7 @@
 //!
 //! Not here: the rules by which money moves (crate `treasurer`).
 
+mod balances;
 mod due;
 pub(super) mod follow;
 mod payouts;
@@ -25,6 +26,7 @@ use shell::place::{EventId, Place};
 use ticket::manifest::signature_path;
 use ticket::money::{Fen, yuan};
 use ticket::sign::{Signature, VerifyingKey};
+use treasurer::balances::SponsorBooking;
 use treasurer::build::BuildDir;
 use treasurer::money::{Money, RefundOutcome, check_refund_is_due};
 use world::disk::{Disk, RealDisk};
@@ -113,10 +115,22 @@ pub enum RefundCommand {
     Transferred {
         #[command(flatten)]
         entry: SponsorArgs,
-        /// The sum [default: all that is due]
+        /// The sum that the bank has sent
         #[arg(long, value_parser = Fen::parse_yuan)]
-        yuan: Option<Fen>,
+        yuan: Fen,
     },
+    /// Reverse a transfer that was booked wrongly or has come back, so that its sum is due again
+    Reverse(SponsorArgs),
+    /// Confirm a balance whose deposits were never listed, such as the rest of an event of version 0.4.0
+    Confirm {
+        #[command(flatten)]
+        entry: SponsorArgs,
+        /// The sponsor's money that is still at the bank
+        #[arg(long, value_parser = Fen::parse_yuan)]
+        yuan: Fen,
+    },
+    /// List the sponsors' balances in all events, also in deleted ones
+    Balances(Target),
     /// Take back a deposit that never arrived, so that it is not refunded
     TakeBack {
         #[command(flatten)]
@@ -129,10 +143,16 @@ pub enum RefundCommand {
 
 /// Runs `refund`. Exits with 7 if it is too early for a refund.
 pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
+    let book = |entry: SponsorArgs, booking| Box::pin(entry.run(booking, format));
     let (place, consent, why, dry_run) = match command {
         RefundCommand::Run { place, consent, why, dry_run } => (place, consent, why, dry_run),
-        RefundCommand::Transferred { entry, yuan } => return Box::pin(entry.transferred(yuan, format)).await,
-        RefundCommand::TakeBack { entry, yuan } => return Box::pin(entry.take_back(yuan, format)).await,
+        RefundCommand::Transferred { entry, yuan } => {
+            return book(entry, SponsorBooking::Transferred(yuan)).await;
+        }
+        RefundCommand::TakeBack { entry, yuan } => return book(entry, SponsorBooking::TakenBack(yuan)).await,
+        RefundCommand::Confirm { entry, yuan } => return book(entry, SponsorBooking::Confirmed(yuan)).await,
+        RefundCommand::Reverse(entry) => return book(entry, SponsorBooking::Reversed).await,
+        RefundCommand::Balances(target) => return Box::pin(balances::list(&target, format)).await,
         RefundCommand::Show { target, build, event, archive } => {
             let place = Place { target, build, event };
             let named = place.event.0.is_some().then(|| place.open_as_named()).transpose()?;

@@ -58,8 +58,8 @@ pub(super) async fn run(command: PayoutCommand, format: Format) -> Result<()> {
         PayoutCommand::Unhold(args) => Box::pin(hold::run(args, HoldStep::Lift, format)).await,
         PayoutCommand::File(command) => Box::pin(file::run(command, format)).await,
         PayoutCommand::Terms(command) => Box::pin(terms::run(command, format)).await,
-        PayoutCommand::ByHand(args) => Box::pin(args.run(|_| Ok(Booking::PaidByHand), format)).await,
-        PayoutCommand::Reroute(args) => Box::pin(args.run(|_| Ok(Booking::Reroute), format)).await,
+        PayoutCommand::ByHand(args) => Box::pin(args.run(async |_| Ok(Booking::PaidByHand), format)).await,
+        PayoutCommand::Reroute(args) => Box::pin(args.run(async |_| Ok(Booking::Reroute), format)).await,
         PayoutCommand::Check(check) => Box::pin(check::run(check, format)).await,
     }
 }

@@ -26,6 +26,8 @@ const COMMANDS: &[&str] = &[
     "refund run",
     "refund transferred",
     "refund take-back",
+    "refund reverse",
+    "refund confirm",
     "payout resume",
     "payout retry",
     "payout export",

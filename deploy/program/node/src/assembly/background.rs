@@ -13,6 +13,7 @@ use payment::restored::RESTORED_PREFIX;
 use ticket::control::{REVOKED_KEY, ZONE_PREFIX};
 use ticket::user::NameKey;
 use tokio::sync::watch;
+use world::Clock;
 use world::background::persist;
 use world::net::Net;
 use world::subject::NodeRole;
@@ -193,7 +194,8 @@ fn start_zone_watch(
 
 fn start_bookkeeping(tasks: &mut Tasks, context: &AdminContext) {
     let sources = (Arc::clone(&context.kv), Arc::clone(&context.store), Arc::clone(&context.access));
-    tasks.run(sources.clone(), deposits::keep_booked);
+    let clock: Arc<dyn Clock> = context.clock.clone();
+    tasks.run((clock, sources.clone()), |(clock, sources)| deposits::keep_booked(clock, sources));
     // Other control nodes read the claims when they are first asked.
     if context.cluster.is_voter(context.node) {
         tasks.run((Arc::clone(&context.tally), sources), |(tally, sources)| tally::keep_up(tally, sources));

@@ -26,6 +26,7 @@ use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
 use admin::text::{local_time, rfc3339, span};
 use axum::body::Bytes;
 use kvsvr::api::Kv;
+use payment::balance::booking::line_of;
 use payment::ledger::AccountKind;
 use payment::refund::accounts;
 use payment::restored::{Restored, restored_key};
@@ -48,6 +49,7 @@ use crate::authority::start::EarlyStart;
 use crate::deletion;
 use crate::event::{record, succession};
 use crate::logins::sessions;
+use crate::payouts::balances::{Bookkeeper, Plans};
 use crate::payouts::cash;
 use crate::payouts::mandates::Mandates;
 use crate::payouts::rules::Asker;
@@ -67,6 +69,12 @@ pub(crate) type Manifests = Box<dyn Fn(Edition) -> Result<(Manifest, Digest)> + 
 pub(crate) struct Builds {
     pub worth: Worth,
     pub manifest: Manifests,
+}
+
+impl Plans for Builds {
+    fn load(&self, edition: Edition) -> Result<(Manifest, Digest)> {
+        (self.manifest)(edition)
+    }
 }
 
 #[cfg(test)]
@@ -99,6 +107,10 @@ pub(crate) struct Judge<'j> {
 }
 
 impl Judge<'_> {
+    pub(super) fn bookkeeper(&self) -> Bookkeeper<'_> {
+        Bookkeeper { kv: self.kv, plans: self.builds, now: self.now }
+    }
+
     /// Decides what a second treasurer has to approve.
     pub async fn judge(&self, proposal: Proposal) -> Result<Verdict> {
         let deed = match proposal {
@@ -124,7 +136,10 @@ impl Judge<'_> {
                 sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })
             }
             Proposal::Book(build, fact) => {
-                let sentence = cash::judge(self.kv, build, &fact).await?.map(|booking| booking.sentence);
+                let sentence = match line_of(&fact) {
+                    Some(line) => Box::pin(self.bookkeeper().judge(build, &line)).await?,
+                    None => cash::judge(self.kv, build, &fact).await?.map(|booking| booking.sentence),
+                };
                 // An entry is written only once.
                 sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })
             }
@@ -436,7 +451,8 @@ fn credit(build: BuildId, accepted: &Accepted, pending: Stake) -> Deed {
 
 /// Records a step of a treasurer's machine. A credit's success spends its approval; after any other outcome, the
 /// command can be repeated.
-pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now: UnixMs) -> Result<()> {
+pub(crate) async fn conclude(books: Bookkeeper<'_>, by: &str, request: &MoneyRequest) -> Result<()> {
+    let Bookkeeper { kv, now, .. } = books;
     match &request.step {
         MoneyStep::Credited(end) if end.outcome == Outcome::Done => {
             approvals::end_credit(kv, by, request.build, now).await
@@ -445,9 +461,13 @@ pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now:
             delay::store(kv, request.build, *set_ms, *delay_ms, *revision).await
         }
         MoneyStep::Refunded(end) if end.outcome == Outcome::Done => {
-            cash::date_refund(kv, request.build, now).await
+            cash::date_refund(kv, request.build, now).await?;
+            Box::pin(books.follow(request.build)).await
         }
-        MoneyStep::Book(fact) => cash::book(kv, request.build, fact, now).await,
+        MoneyStep::Book(fact) => match line_of(fact) {
+            Some(line) => Box::pin(books.book(request.build, &line)).await,
+            None => cash::book(kv, request.build, fact, now).await,
+        },
         _ => Ok(()),
     }
 }

@@ -19,13 +19,14 @@ use admin::api::{Accept, KeysRequest, Stake, Step};
 use admin::error::Result;
 use admin::event::amendment::ReinstateRequest;
 use admin::money::delay;
-use admin::money::deletion::{DAILY_LIMIT, Deletable, DeleteRequest};
+use admin::money::deletion::{BALANCE, DAILY_LIMIT, Deletable, DeleteRequest, RETURNS};
 use admin::security::agenda::{Agenda, AgendaRequest, AgendaStep};
 use admin::security::details::{
     Details, EventName, Figure, FigureName as Name, StepDetails, StepKind as Kind, Worded,
 };
 use admin::security::keys;
 use payment::archive::balances::Balances;
+use payment::balance::Line;
 use payment::cash::{CashBook, Way};
 use payment::payout::mandate::{Mandate, mandate_key};
 use payment::reconcile::follow::explained_max;
@@ -57,6 +58,8 @@ struct Facts {
     plan: Option<Plan>,
     /// The edition that it replaces, if that is another.
     replaced: Option<Plan>,
+    /// The lines that the sponsors' accounts get with `plan`.
+    funding: Vec<Line>,
     unopened: Option<Fen>,
     mandate: Option<Mandate>,
     /// The way in which the build's winners are paid or, before its launch, would be.
@@ -133,7 +136,13 @@ impl Judge<'_> {
         let active = records::event(self.kv).await?.map(|active| active.record);
         let closed = active.filter(|active| active.state == EventState::Closed);
         let configured = Way::of(self.payouts.facts.backend());
+        let is_new = event.is_none() || replaced.is_some();
+        let funding = match plan.as_ref().filter(|_| is_new) {
+            Some(plan) => Box::pin(self.bookkeeper().funding(&plan.manifest)).await.unwrap_or_default().lines,
+            None => Vec::new(),
+        };
         Ok(Facts {
+            funding,
             unopened: if may_wind_up { self.unopened(build).await } else { None },
             mandate: records::get::<Mandate>(self.kv, &mandate_key(build)).await?.map(|found| found.record),
             way: Some(CashBook::read(self.kv, build).await?.way().unwrap_or(configured)),
@@ -243,8 +252,9 @@ impl Judge<'_> {
         figures.extend((!unreleased.is_zero()).then(|| Name::Unreleased.checked().fen(unreleased)));
         figures
             .extend(summary.findings.iter().map(|finding| Name::Finding.claimed().text(shortened(finding))));
-        figures
-            .extend(request.accept.contains(DAILY_LIMIT).then(|| Name::Accepted.claimed().text(DAILY_LIMIT)));
+        let accepted =
+            [DAILY_LIMIT, BALANCE, RETURNS].into_iter().filter(|kind| request.accept.contains(*kind));
+        figures.extend(accepted.map(|kind| Name::Accepted.claimed().text(kind)));
         Ok(Kind::Delete.with(figures))
     }
 }
@@ -306,6 +316,7 @@ impl Facts {
 
     fn activate(&self, accept: &BTreeSet<Accept>) -> StepDetails {
         let mut figures = self.plan.as_ref().map(Plan::figures).unwrap_or_default();
+        figures.extend(self.funding_figures());
         figures.extend(self.way.map(cash::way_figure));
         figures.extend(accept.iter().map(|accepted| match accepted {
             Accept::Seeded => Name::Accepted.claimed().text("seeded"),
@@ -319,7 +330,9 @@ impl Facts {
     fn amend(&self, kind: Kind, reason: &str) -> StepDetails {
         let before = self.replaced.as_ref().map(|plan| with_stake(Name::BudgetBefore.checked(), plan.budget));
         let reason = (!reason.is_empty()).then(|| Name::AmendmentReason.claimed().text(shortened(reason)));
-        kind.with(before.into_iter().chain(self.changed_figures()).chain(reason))
+        kind.with(
+            before.into_iter().chain(self.changed_figures()).chain(self.funding_figures()).chain(reason),
+        )
     }
 
     /// Returns the step that puts a lost plan back in force, or else vouches for the plan in force.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   check: previous event closed, no leaked key, slots, manifest and signer, seed,
-//!          not run before, instant amounts loaded, two copies of every file      changes nothing
+//!          not run before, instant amounts loaded, deposits, two copies          changes nothing
 //!     |
 //!     v
 //!   book the sponsors' money -> key list, way of paying, sum of views -> the event's record     each at most once
@@ -34,8 +34,9 @@ use crate::context::AdminContext;
 use crate::event::amend::switch::{name_under, with_windows};
 use crate::event::format;
 use crate::event::holds::lasting;
-use crate::event::{record, steer, succession};
+use crate::event::{amend, record, steer, succession};
 use crate::logins::sessions;
+use crate::payouts::balances::Switch;
 use crate::payouts::cash;
 use crate::span::check_span;
 
@@ -60,6 +61,8 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     let named = format::fit(EventRecord { name: name_under(record, &manifest), ..record.clone() });
     let record = &with_rules(&named, &manifest.slots, &manifest.windows, now)?;
     check_money(kv, &manifest, admin.cluster.treasurers).await?;
+    let books = admin.bookkeeper();
+    Box::pin(books.check(&manifest, Switch::Forward)).await?;
     let roster = admin.roster(record.build)?;
     let connected = admin.connected();
     let mut warnings = copies::judge(&copies::ask(&connected, &roster).await, &roster)?;
@@ -71,6 +74,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
         let backend = admin.cluster.payout.as_ref().map(|settings| settings.backend);
         cash::begin(kv, record.build, Way::of(backend), now).await?;
+        books.open(&manifest).await?;
         let copied = lasting::copy_into(kv, record.build, &[]).await?;
         exposures::begin_sum(kv, record.build).await?;
         if !records::change_event(kv, admin.node, (change, now), revision, record).await?
@@ -84,6 +88,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         let count = manifest.count;
         journal::note([format!("active event: {before} -> {event}, with {fen} yuan for {count} packets")]);
         lasting::copy_into(kv, record.build, &copied).await?;
+        warnings.extend(amend::book(admin, record).await);
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })

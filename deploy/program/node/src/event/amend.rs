@@ -34,6 +34,7 @@ use world::{Clock, UnixMs};
 use crate::context::AdminContext;
 use crate::event::{format, record, steer};
 use crate::payments::deposits;
+use crate::payouts::balances::Switch;
 
 /// Deposits that the journal's entry lists one by one.
 const NOTED_DEPOSITS_MAX: usize = 10;
@@ -65,9 +66,13 @@ pub async fn amend(admin: &AdminContext, request: &AmendRequest) -> Result<Event
     if !request.undo {
         unclaimed.extend(carried_places(kv, &record, &earlier, &amended, admin.clock.now()).await?);
     }
+    let books = admin.bookkeeper();
+    Box::pin(books.check(to, if request.undo { Switch::Undo } else { Switch::Forward })).await?;
     let roster = to.roster();
     let mut warnings = copies::judge(&copies::ask(&admin.connected(), &roster).await, &roster)?;
     if !request.dry_run {
+        // Otherwise the deposits of the plan that goes might never be booked.
+        Box::pin(books.follow(record.build)).await?;
         keys::extend(kv, record.build, to.key_count).await?;
     }
     // Asking the nodes takes time, in which a slot may have begun.
@@ -267,8 +272,8 @@ fn note(before: &EventRecord, after: &EventRecord, amended: &Manifest) {
 }
 
 /// Books the deposits. A failure is only a warning, because the control nodes keep trying.
-async fn book(admin: &AdminContext, event: &EventRecord) -> Vec<String> {
-    let booked = deposits::book(&*admin.kv, &admin.store, event).await;
+pub(super) async fn book(admin: &AdminContext, event: &EventRecord) -> Vec<String> {
+    let booked = Box::pin(deposits::book_all(&*admin.kv, &admin.store, event, admin.clock.now())).await;
     let warning = |error| format!("the deposits are not booked yet, and the nodes keep trying: {error}");
     booked.err().map(warning).into_iter().collect()
 }

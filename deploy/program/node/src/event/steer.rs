@@ -284,7 +284,8 @@ fn closed(record: &EventRecord, grace_ms: Option<u64>, now: UnixMs) -> EventReco
         EventState::Closed if grace_ms.is_none() || record.is_migrated() => return record.clone(),
         _ => {}
     }
-    let until = UnixMs(now.0.saturating_add(grace_ms.unwrap_or(record.open_grace_ms)));
+    let grace_ms = if record.is_still_to_come(now) { 0 } else { grace_ms.unwrap_or(record.open_grace_ms) };
+    let until = UnixMs(now.0.saturating_add(grace_ms));
     let opens_until_ms = Some(until.min(record.last_ticket_ends()));
     EventRecord { opens_until_ms, ..in_state(record, EventState::Closed) }
 }

@@ -33,7 +33,7 @@ pub fn current() -> Program {
         ("last_tickets", access::LAST_TICKETS_FORMAT.into()),
         ("layout", crate::peers::layout::FORMAT),
         ("link", access::LINK_FORMAT),
-        ("manifest", ticket::manifest::MANIFEST_FORMAT_EXTENDED_BRAND),
+        ("manifest", ticket::manifest::MANIFEST_FORMAT_DEPOSITS),
         ("open_log", payment::payout::log::OPENS_FORMAT.into()),
         ("opening", ticket::opening::NAMED_OPENING_FORMAT.into()),
         ("participants", access::participants::FORMAT.into()),

@@ -20,11 +20,13 @@ use payment::fund;
 use payment::refund::accounts;
 use serde::{Deserialize, Serialize};
 use ticket::amendment::{Amendment, Edition};
-use ticket::control::{EventRecord, FORMAT};
+use ticket::control::{EventRecord, EventState, FORMAT};
 use ticket::id::BatchId;
 use world::blocking::off_the_scheduler;
+use world::{Clock, UnixMs};
 
 use crate::files::store::TicketStore;
+use crate::payouts::balances::Bookkeeper;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Attempts while other nodes record earlier switches.
@@ -46,8 +48,19 @@ pub(crate) fn are_awaited(records: &Records, event: &EventRecord) -> bool {
     booked.unwrap_or_default().record.switch < event.steering.switches()
 }
 
+/// Books the event's edition in the batches' accounts, and in the sponsors'.
+pub(crate) async fn book_all(
+    kv: &dyn Kv,
+    store: &TicketStore,
+    event: &EventRecord,
+    now: UnixMs,
+) -> Result<()> {
+    book(kv, store, event).await?;
+    Bookkeeper { kv, plans: store, now }.follow(event.build).await
+}
+
 /// Books the deposits of the event's edition, unless that is done.
-pub(crate) async fn book(kv: &dyn Kv, store: &TicketStore, event: &EventRecord) -> Result<()> {
+async fn book(kv: &dyn Kv, store: &TicketStore, event: &EventRecord) -> Result<()> {
     let switch = event.steering.switches();
     let decide = |seen: Option<Versioned<Booked>>| async move {
         let before = seen.unwrap_or_default().record;
@@ -87,20 +100,23 @@ fn funded_by(amendment: &Amendment) -> impl Iterator<Item = BatchId> {
     changes.deposits.iter().map(|deposit| deposit.batch).chain(moved)
 }
 
-/// Books the deposits whenever the active event's plan was switched. Never returns.
-pub(crate) async fn keep_booked((kv, store, access): (Arc<dyn Kv>, Arc<TicketStore>, Arc<AccessNode>)) {
+/// Books the deposits whenever an event has begun, or its plan was switched. Never returns.
+pub(crate) async fn keep_booked(
+    clock: Arc<dyn Clock>,
+    (kv, store, access): (Arc<dyn Kv>, Arc<TicketStore>, Arc<AccessNode>),
+) {
     let mut done = None;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let Some(event) = access.event() else { continue };
         let state = Some((event.build, event.steering.switches()));
-        if event.steering.switches() == 0 || done == state {
+        if event.state == EventState::Ended || done == state {
             continue;
         }
-        match book(&*kv, &store, &event).await {
+        match Box::pin(book_all(&*kv, &store, &event, clock.now())).await {
             Ok(()) => done = state,
             Err(error) => {
-                tracing::warn!(%error, "cannot book an amendment's deposits, so settlement waits; retrying")
+                tracing::warn!(%error, "cannot book the plan's deposits, so settlement may wait; retrying")
             }
         }
     }

@@ -8,9 +8,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::deletion::check_kept;
 use admin::security::journal;
 use kvsvr::api::{Compare, Kv};
-use payment::cash::{
-    self, CashBook, Entry, Fact, PAID_BY_HAND, REFERENCE_CHARS_MAX, RefundPart, Way, way_name,
-};
+use payment::cash::{self, CashBook, Entry, Fact, PAID_BY_HAND, Way, way_name};
 use payment::payout::mandate::{Mandate, Scope, mandate_key};
 use ticket::control::{EventState, FORMAT};
 use ticket::id::BuildId;
@@ -45,7 +43,7 @@ pub(crate) async fn after_export(kv: &dyn Kv, build: BuildId, now: UnixMs) -> Re
     Ok(())
 }
 
-/// Checks a treasurer's entry. Returns `None` if the book has it already.
+/// Checks a treasurer's entry that is not about a sponsor. Returns `None` if the book has it already.
 pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Option<Booking>> {
     check_kept(kv, build).await?;
     let book = CashBook::read(kv, build).await?;
@@ -97,8 +95,8 @@ pub(crate) fn way_unchanged(build: BuildId, book: &CashBook) -> Vec<Compare> {
 fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Result<Vec<String>> {
     let refused = |message: &str| Err(OpError::new(ErrorKind::Refused, message));
     let rival = match fact {
-        Fact::Transferred(refund_part) | Fact::TakenBack(refund_part) => {
-            return check_refund_part(refund_part).map(|()| Vec::new());
+        Fact::Transferred(_) | Fact::TakenBack(_) | Fact::Reversed(_) | Fact::Confirmed(_) => {
+            unreachable!("those go to a sponsor's account")
         }
         Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => {
             return Ok(Vec::new());
@@ -121,17 +119,6 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
     Ok(vec![mandate_key(build), cash::prefix(build) + &rival])
 }
 
-fn check_refund_part(RefundPart { fen, reference, .. }: &RefundPart) -> Result<()> {
-    let is_plain = !reference.contains(char::is_control);
-    if fen.is_zero() || !is_plain || !(1..=REFERENCE_CHARS_MAX).contains(&reference.chars().count()) {
-        let message = format!(
-            "give an amount above 0, and a reference of 1 to {REFERENCE_CHARS_MAX} characters on one line"
-        );
-        return Err(OpError::new(ErrorKind::Invalid, message));
-    }
-    Ok(())
-}
-
 fn describe(fact: &Fact, before: Option<Way>) -> String {
     match fact {
         Fact::Way { way, .. } => {
@@ -141,16 +128,9 @@ fn describe(fact: &Fact, before: Option<Way>) -> String {
         Fact::Export { .. } => "begin an export".to_owned(),
         Fact::Omitted { orders, .. } => format!("leave {} orders for a later file", orders.len()),
         Fact::Lapse { .. } => "begin a lapse".to_owned(),
-        Fact::Refund {} | Fact::UnnumberedFile { .. } => fact.name(),
         Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),
         Fact::PaidByHand { fen } => format!("book that finance has paid all winners by hand, {fen} yuan"),
-        Fact::Transferred(RefundPart { sponsor_id, fen, reference }) => {
-            format!("book that {fen} yuan were transferred to sponsor {sponsor_id}, reference {reference:?}")
-        }
-        Fact::TakenBack(RefundPart { sponsor_id, fen, reference }) => format!(
-            "take back {fen} yuan that sponsor {sponsor_id} never paid in, and so does not get back, reference \
-             {reference:?}"
-        ),
+        _ => fact.name(),
     }
 }
 

@@ -62,6 +62,8 @@ const VALUES: &[(&str, &str, Source, &str)] = &[
     ("plan", "DIR", Build, "the build directory"),
     ("refund", "--reference", Reader, "the bank's or your own number for it"),
     ("refund", "--sponsor", Reader, "the sponsor's id"),
+    ("refund confirm", "--yuan", Reader, "the sum that is at the bank"),
+    ("refund transferred", "--yuan", Reader, "the sum that was sent"),
     ("refund take-back", "--yuan", Reader, "the sum that never arrived"),
     ("resource publish", "DIR", Reader, "that version's folder"),
     ("session keys retire", "ID", Reader, "the key's id"),

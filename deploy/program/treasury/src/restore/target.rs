@@ -85,11 +85,14 @@ pub(super) fn place_builds(home: &Path, dir: &Path, events: &mut [RestoredEvent]
     let folder = home.join(BUILDS_FOLDER);
     let doing = format!("making {}", folder.display());
     RealDisk.create_dir_all(&folder).context(ErrorKind::Other, &doing)?;
+    let ids: Vec<String> = events.iter().map(|event| event.event.clone()).collect();
     for event in events {
         let Some(fetched) = event.dir.take() else { continue };
         let is_plain = admin::backup::is_contained(&event.event) && !event.event.contains('/');
         let name = match is_plain {
-            true if folder.join(&event.event).exists() => format!("{}-{}", event.event, event.build),
+            true if ids.iter().filter(|id| **id == event.event).count() > 1 => {
+                format!("{}-{}", event.event, event.build)
+            }
             true => event.event.clone(),
             false => event.build.to_string(),
         };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sheet::error::Fault;
 use sheet::number;
-use sheet::row::Row;
+use sheet::row::{Cell, Row};
 use ticket::code;
 use world::text::Language;
 
@@ -54,18 +54,24 @@ pub(super) fn write(form: &Form, budget: &Budget, draft: &mut Draft, findings: &
     }
 }
 
-/// Returns a sponsor's number or code in TOML.
+/// Returns the id of the sponsor that a cell names, and its number or code in TOML.
+pub(super) fn sponsor_of(cell: &Cell) -> (u32, String) {
+    match number::whole(&cell.text, notation(cell)).ok().and_then(|number| u32::try_from(number).ok()) {
+        Some(number) => (number, number.to_string()),
+        None => (code::sponsor_id(&cell.text), string(&cell.text)),
+    }
+}
+
+/// Returns the number or code of a row's sponsor in TOML.
 fn sponsor(form: &Form, row: &Row, budget: &Budget, findings: &mut Findings) -> Option<String> {
-    let cell = form.value(row, Field::Sponsor, findings)?;
-    let number = number::whole(&cell.text, notation(cell)).ok().and_then(|number| u32::try_from(number).ok());
-    let id = number.unwrap_or_else(|| code::sponsor_id(&cell.text));
+    let (id, written) = sponsor_of(form.value(row, Field::Sponsor, findings)?);
     // A budget without sponsors could not be read, which is a finding already.
     if !budget.sponsors.is_empty() && !budget.sponsors.contains(&id) {
         let fault = Fault::new("has no batch in the budget", "copy it from there; letter case matters")
             .zh("不在预算中", "请照预算表填写，注意大小写");
         return form.wrong(row, Field::Sponsor, fault, findings);
     }
-    Some(number.map_or_else(|| string(&cell.text), |number| number.to_string()))
+    Some(written)
 }
 
 fn write_numbers(form: &Form, row: &Row, draft: &mut Draft, findings: &mut Findings) {

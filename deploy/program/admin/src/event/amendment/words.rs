@@ -46,11 +46,11 @@ pub fn undone_deposit(deposit: &Deposit, language: Language) -> String {
     let sponsor_id = deposit.sponsor_label();
     language.pick(
         format!(
-            "the deposit of {amount_fen} yuan by sponsor {sponsor_id} ({sponsor}) leaves the books and every statement: if \
-             it has arrived, finance returns it, or keeps it for the next amendment"
+            "the deposit of {amount_fen} yuan by sponsor {sponsor_id} ({sponsor}) becomes its balance, which is refunded \
+             or funds another plan: if it never arrived, reverse it with `refund take-back`"
         ),
         format!(
-            "赞助商 {sponsor_id}（{sponsor}）追加的 {amount_fen} 元将从账目和对账单中冲销；如已到账，请财务自行退还，或留作下次变更的出资"
+            "赞助商 {sponsor_id}（{sponsor}）追加的 {amount_fen} 元将转为其余额，可退还或用于之后的计划；如从未到账，请登记冲销"
         ),
     )
 }

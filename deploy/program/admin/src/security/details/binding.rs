@@ -34,6 +34,7 @@ impl FigureName {
                 Binding::Same
             }
             F::Ends | F::Opened | F::Unopened | F::Pending | F::CutSlots | F::LastOpen => Binding::Reading,
+            F::Deposit | F::AssumedDeposits | F::FromBalances => Binding::Reading,
             _ => Binding::Identity,
         }
     }

@@ -173,6 +173,8 @@ impl StepKind {
             StepKind::BookPaidByHand => "book winners as paid by hand",
             StepKind::BookTransfer => "book a transferred refund",
             StepKind::TakeDepositBack => "take back a deposit that never arrived",
+            StepKind::ReverseTransfer => "reverse a transfer that was wrong, or came back",
+            StepKind::ConfirmBalance => "confirm a balance whose deposits were never listed",
             StepKind::Other => "another step",
         }
     }
@@ -252,13 +254,26 @@ impl FigureName {
             F::Keys => "keys",
             F::Covered => "they protect at most",
             F::Way => "way of paying",
-            F::Sponsor => "sponsor",
-            F::Amount => "amount",
-            F::Reference => "reference",
+            F::Sponsor | F::Amount | F::Reference | F::Deposit | F::AssumedDeposits | F::FromBalances => {
+                self.cash_label()
+            }
             F::Issuer | F::Audiences | F::UserClaim | F::UserPrefix | F::AllowanceClaim | F::LoginKeys => {
                 self.login_label()
             }
             F::Other => "another figure",
+        }
+    }
+
+    /// Returns the label of a figure for the cash book.
+    fn cash_label(self) -> &'static str {
+        use FigureName as F;
+        match self {
+            F::Sponsor => "sponsor",
+            F::Reference => "reference",
+            F::Deposit => "deposit",
+            F::AssumedDeposits => "sponsors' totals that count as deposits, since none is listed",
+            F::FromBalances => "from balances of earlier events",
+            _ => "amount",
         }
     }
 

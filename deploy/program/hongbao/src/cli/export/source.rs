@@ -10,9 +10,10 @@ use admin::text::timezone;
 use clap::Args;
 use finance::source::Source;
 use payment::cash::Way;
+use shell::options::logged_balances;
 use shell::place::Place;
 use treasurer::build::BuildDir;
-use treasurer::cash;
+use treasurer::{balances, cash};
 
 use super::language_of;
 
@@ -41,8 +42,11 @@ impl Origin {
         let (archive, build) = self.place.open_archive(file)?;
         let has_backend = archive.summary().has_backend;
         let now = archive.summary().archived_ms;
+        let later = logged_balances(&self.place.target, &build).await?;
+        let cash = cash::read(&*archive, &build).await?;
         let source = Source {
-            cash: cash::read(&*archive, &build).await?,
+            accounts: balances::read_with(later, &*archive, &build, &cash, now).await?,
+            cash,
             name: build.name(),
             language: language_of(&build),
             csv_language: shell::language::chosen(),
@@ -70,6 +74,7 @@ impl Origin {
         let cash = cash::read(&kv, &build).await?;
         let has_backend = cash.way().map_or(connected.cluster.payout.is_some(), |way| way != Way::ByHand);
         Ok(Source {
+            accounts: balances::read(&kv, &build, &cash, now).await?,
             cash,
             name: build.name(),
             language: language_of(&build),

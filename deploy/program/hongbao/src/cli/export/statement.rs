@@ -53,8 +53,8 @@ pub(super) async fn run(
 /// Prints how many statements an export would write.
 pub(super) async fn try_run(source: &Source, out: &Path, only: Option<&str>, format: Format) -> Result<()> {
     let sponsors: BTreeSet<u32> = match only {
-        Some(label) => BTreeSet::from([sponsor::find_sponsor(&source.manifest, label).map_err(failure)?]),
-        None => source.manifest.batches.iter().map(|batch| batch.sponsor_id).collect(),
+        Some(label) => BTreeSet::from([sponsor::find_sponsor(&source.accounts, label).map_err(failure)?]),
+        None => source.accounts.keys().copied().collect(),
     };
     check_books(source).await?;
     let dir = out.display().to_string();

@@ -13,6 +13,7 @@ use shell::output::{Format, print};
 use shell::place::Place;
 use shell::planner::{self, RequestedChanges};
 use treasurer::amend;
+use treasurer::balances::check_funding;
 use treasurer::build::BuildDir;
 use treasurer::lifecycle::Procedure;
 use treasurer::lifecycle::amend::{next_directory, planned};
@@ -77,6 +78,10 @@ pub(super) async fn run(args: &AmendArgs, format: Format) -> Result<()> {
         steps.push("switch the slots that have not begun to the new plan".to_owned());
     }
     if common.dry_run {
+        if !is_unchanged {
+            let sketch = plan::sketch_amendment(&options).map_err(planner::built)?;
+            check_funding(&connected, Some(&base), &sketch.after).await?;
+        }
         let summary = if is_unchanged { None } else { Some(planner::try_amend(options)?) };
         let changes = summary.inspect(warn).map(|summary| summary.changes);
         let text =

@@ -26,7 +26,6 @@ use shell::progress;
 use ticket::control::EventState;
 use ticket::money::plain_yuan;
 use treasurer::build::BuildDir;
-use treasurer::cash;
 use treasurer::gate::Objection;
 use treasurer::lifecycle::finish::{FinishOptions, FinishOutcome, FinishPlan, PATIENCE};
 use treasurer::lifecycle::next::Remains;
@@ -320,8 +319,7 @@ impl FinishArgs {
         let connected = procedure.connected;
         let details: EventDetails = connected.get(&format!("/v1/events/{}", build.manifest.build)).await?;
         let payouts = payout::report(connected).await?;
-        let book = cash::read(kv, build).await?;
-        let remains = unpaid::remains(connected, &payouts, &details.summary, &book).await?;
+        let remains = unpaid::remains(connected, kv, &payouts, &details.summary, build).await?;
         let archive_file = archive_in(&self.out, &build.manifest.event);
         let files = [WINNERS, STATEMENTS, LEDGER, REPORT].map(|name| self.out.join(name));
         let mut files: Vec<String> =

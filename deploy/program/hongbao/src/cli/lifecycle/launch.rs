@@ -19,6 +19,7 @@ use shell::hint::quoted;
 use shell::options::{Target, announce};
 use shell::output::{Format, print};
 use shell::planner::{self, RequestedChanges};
+use treasurer::balances::check_funding;
 use treasurer::build::BuildDir;
 use treasurer::lifecycle::Procedure;
 use treasurer::lifecycle::launch::{
@@ -120,6 +121,10 @@ pub(super) async fn run(args: &LaunchArgs, format: Format) -> Result<()> {
     let follows = args.follow || (!has_begun && args.ask_to_follow(&connected.cluster)?);
     let steps = args.steps(&connected, &found, follows);
     if common.dry_run {
+        if !has_begun {
+            let sketch = plan::sketch(plan.clone(), &scheme).map_err(planner::built)?;
+            check_funding(&connected, None, &sketch.manifest).await?;
+        }
         let shown = json!({ "dry_run": true, "plan": summary, "scheme": scheme, "steps": steps });
         print(format, &shown, |_| common.outline(&steps))?;
         return if has_begun { Ok(()) } else { check_health(target, &connected).await };

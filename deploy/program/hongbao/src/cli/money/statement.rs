@@ -15,9 +15,11 @@ use admin::text::event_title;
 use kvsvr::api::Kv;
 use payment::refund::{Payouts, Shares, Statement};
 use serde_json::{Value, json};
+use shell::options::logged_balances;
 use shell::options::{Target, newest, open_archive};
 use shell::output::table;
 use ticket::money::{Tally, yuan};
+use treasurer::balances::{self, Entries};
 use treasurer::build::BuildDir;
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
@@ -50,8 +52,21 @@ impl SponsorStatement {
         kv: &dyn Kv,
         build: &BuildDir,
     ) -> Result<SponsorStatement> {
-        let accounts = Some(finance::sponsor::accounts(&build.manifest));
-        let due = Some(Due::read(kv, &statement, build).await?);
+        SponsorStatement::with_later_entries(statement, Entries::new(), kv, build).await
+    }
+
+    async fn with_later_entries(
+        mut statement: Statement,
+        later: Entries,
+        kv: &dyn Kv,
+        build: &BuildDir,
+    ) -> Result<SponsorStatement> {
+        let book = treasurer::cash::read(kv, build).await?;
+        let accounts = balances::of_statement(&statement, later, kv, (build, &book)).await?;
+        payment::balance::add_sponsors(&mut statement, &accounts);
+        let due = Some(Due::read(kv, &statement, (&book, &accounts), build).await?);
+        let accounts =
+            Some(accounts.into_iter().map(|(id, account)| (id, account.holder.accounts)).collect());
         Ok(SponsorStatement {
             statement,
             name: build.name(),
@@ -88,7 +103,13 @@ impl SponsorStatement {
     pub async fn of_archive(target: &Target, file: &Path, dir: &Path) -> Result<SponsorStatement> {
         let (archive, build) = open_archive(target, file, dir)?;
         let statement = admin::money::support::statement(&*archive, &build.manifest).await?;
-        SponsorStatement::with_accounts(statement, &*archive, &build).await
+        SponsorStatement::with_later_entries(
+            statement,
+            logged_balances(target, &build).await?,
+            &*archive,
+            &build,
+        )
+        .await
     }
 
     /// Returns a sponsor's accounts; `None` without the build directory.

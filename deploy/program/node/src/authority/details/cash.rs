@@ -1,9 +1,10 @@
 //! The figures of an entry for the cash book. No node sees a bank, so every sum is the requester's word.
 
 use admin::security::details::{Figure, FigureName as Name, StepDetails, StepKind as Kind};
+use payment::balance::{Change, total};
 use payment::cash::{Fact, RefundPart, Way};
 
-use super::{Facts, shortened};
+use super::{Facts, LIST_MAX, shortened};
 
 pub(super) fn way_figure(way: Way) -> Figure {
     Name::Way.checked().text(way.code())
@@ -20,17 +21,49 @@ impl Facts {
             Fact::PaidByHand { fen } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
             Fact::Transferred(refund_part) => Kind::BookTransfer.with(self.refund_part(refund_part)),
             Fact::TakenBack(refund_part) => Kind::TakeDepositBack.with(self.refund_part(refund_part)),
+            Fact::Reversed(refund_part) => Kind::ReverseTransfer.with(self.refund_part(refund_part)),
+            Fact::Confirmed(refund_part) => Kind::ConfirmBalance.with(self.refund_part(refund_part)),
+        }
+    }
+
+    /// Returns the money that the next plan brings, and takes from earlier events.
+    pub(super) fn funding_figures(&self) -> Vec<Figure> {
+        let mut listed = Vec::new();
+        let mut assumed = Vec::new();
+        let mut carried = Vec::new();
+        for (sponsor_id, change) in &self.funding {
+            match change {
+                Change::Deposited { fen, date, reference } => {
+                    listed.push((*fen, format!("{}, {date}, {reference}", self.sponsor(*sponsor_id))));
+                }
+                Change::Assumed { fen } => assumed.push(*fen),
+                Change::CarriedIn { fen, .. } => carried.push(*fen),
+                _ => {}
+            }
+        }
+        let left_out = listed.split_off(listed.len().min(LIST_MAX)).into_iter().map(|(fen, _)| fen).collect();
+        let named =
+            listed.into_iter().map(|(fen, text)| Name::Deposit.claimed().fen(fen).text(shortened(&text)));
+        let sums = [
+            (Name::Deposit.claimed(), left_out),
+            (Name::AssumedDeposits.claimed(), assumed),
+            (Name::FromBalances.checked(), carried),
+        ];
+        let sums = sums.into_iter().filter(|(_, parts)| !parts.is_empty());
+        named.chain(sums.map(|(figure, parts)| figure.fen(total(parts)))).collect()
+    }
+
+    fn sponsor(&self, sponsor_id: u32) -> String {
+        let mut batches = self.plan.iter().flat_map(|plan| &plan.manifest.batches);
+        match batches.find(|batch| batch.sponsor_id == sponsor_id) {
+            Some(batch) => format!("{} ({})", batch.sponsor, batch.sponsor_label()),
+            None => sponsor_id.to_string(),
         }
     }
 
     fn refund_part(&self, RefundPart { sponsor_id, fen, reference }: &RefundPart) -> [Figure; 3] {
-        let mut batches = self.plan.iter().flat_map(|plan| &plan.manifest.batches);
-        let sponsor = match batches.find(|batch| batch.sponsor_id == *sponsor_id) {
-            Some(batch) => format!("{} ({})", batch.sponsor, batch.sponsor_label()),
-            None => sponsor_id.to_string(),
-        };
         [
-            Name::Sponsor.checked().text(shortened(&sponsor)),
+            Name::Sponsor.checked().text(shortened(&self.sponsor(*sponsor_id))),
             Name::Amount.claimed().fen(*fen),
             Name::Reference.claimed().text(shortened(reference)),
         ]

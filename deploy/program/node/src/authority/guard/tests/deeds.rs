@@ -40,6 +40,7 @@ use crate::context::parse_json;
 use crate::event::record;
 use crate::event::steer::tests::{event, roster};
 use crate::logins::sessions;
+use crate::payouts::balances::{Bookkeeper, Plans};
 use crate::payouts::rules::Asker;
 use crate::payouts::testing::mandates;
 
@@ -65,6 +66,14 @@ struct Office {
     plans: Arc<Mutex<BTreeMap<Edition, (Manifest, Digest)>>>,
 }
 
+struct DefaultPlans;
+
+impl Plans for DefaultPlans {
+    fn load(&self, edition: Edition) -> Result<(Manifest, Digest)> {
+        Ok(agendas::manifest(edition.build))
+    }
+}
+
 async fn endpoint(kv: &Arc<LocalKv>, call: Call, now: UnixMs) -> Result<()> {
     let mandates = mandates(kv);
     let kv = &**kv;
@@ -85,7 +94,10 @@ async fn endpoint(kv: &Arc<LocalKv>, call: Call, now: UnixMs) -> Result<()> {
         }
         (_, ["sessions"]) => _ = sessions::change(kv, &parse_json(&body)?, now).await?,
         (_, ["people"]) => _ = people::put(kv, &parse_json(&body)?, now).await?,
-        (_, ["money"]) => deeds::conclude(kv, &call.by, &parse_json(&body)?, now).await?,
+        (_, ["money"]) => {
+            deeds::conclude(Bookkeeper { kv, plans: &DefaultPlans, now }, &call.by, &parse_json(&body)?)
+                .await?;
+        }
         (_, ["payouts"]) => _ = mandates.take(&parse_json(&body)?, Asker::new(&call.by, None), now).await?,
         (_, ["queue", "purge"] | ["agendas"]) => {}
         _ => return Err(unknown(&words)),

@@ -331,13 +331,14 @@ fn of_terms() -> Vec<Card> {
 fn of_cash() -> Vec<Card> {
     let booking = |title, fact: Value| {
         let request = json!({ "build": BUILD, "step": { "book": fact }, "reason": "" });
-        Card::new(title, MONEY, request, EventState::Ended).after([Change::PaidByHand(BUILD)])
+        Card::new(title, MONEY, request, EventState::Ended)
+            .after([Change::PaidByHand(BUILD), Change::Balances])
     };
-    let refund_part = |title, kind: &str| {
-        booking(title, json!({ kind: { "sponsor_id": 1, "fen": 70, "reference": "T-1" } })).with([
+    let refund_part = |title, kind: &str, [reference, other]: [&str; 2]| {
+        booking(title, json!({ kind: { "sponsor_id": 1, "fen": 70, "reference": reference } })).with([
             sent(F::Sponsor, &format!("/step/book/{kind}/sponsor_id"), 2),
             sent(F::Amount, &format!("/step/book/{kind}/fen"), 71),
-            sent(F::Reference, &format!("/step/book/{kind}/reference"), "T-2"),
+            sent(F::Reference, &format!("/step/book/{kind}/reference"), other),
         ])
     };
     vec![
@@ -351,8 +352,10 @@ fn of_cash() -> Vec<Card> {
             "/step/book/paid_by_hand/fen",
             71,
         )]),
-        refund_part("a transfer", "transferred"),
-        refund_part("a deposit that never arrived", "taken_back"),
+        refund_part("a transfer", "transferred", ["T-1", "T-2"]),
+        refund_part("a deposit that never arrived", "taken_back", ["T-1", "T-2"]),
+        refund_part("a wrong transfer", "reversed", ["S-1", "S-2"]),
+        refund_part("an inherited balance", "confirmed", ["T-1", "T-2"]),
     ]
 }
 

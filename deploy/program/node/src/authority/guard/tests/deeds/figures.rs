@@ -26,7 +26,8 @@ fn every_figure() -> Vec<FigureName> {
         PaidAfterAll Letters Person ValidFor CheckCode InvitedBy Login LargestPacket LargestWin LimitPerUser
         LimitPerSponsor LimitPerSlot LimitPerDay DefaultAllowance Slot CutSlots LastOpen File OrderMax PausedBy
         PausedAt PauseReason Amendments Logged LastExport Stated Credited Refunded Unreleased Archive Keys Covered
-        Issuer Audiences UserClaim UserPrefix AllowanceClaim LoginKeys Way Sponsor Amount Reference
+        Issuer Audiences UserClaim UserPrefix AllowanceClaim LoginKeys Way Sponsor Amount Reference Deposit
+        AssumedDeposits FromBalances
     );
     names.to_vec()
 }
@@ -35,7 +36,7 @@ fn every_step() -> Vec<StepKind> {
     let kinds = every!(StepKind:
         Activate Amend UndoAmendment Reinstate Close Reopen Refund Credit Release Follow Export Import Lapse CloseOrders
         ReviseTerms CatchUp ResumePayouts Purge Delete ActivateKeys AddLogin AddTreasurer ReplaceRecoveryKey StartEarly ShortenDelay
-        Reroute BookPaidByHand BookTransfer TakeDepositBack
+        Reroute BookPaidByHand BookTransfer TakeDepositBack ReverseTransfer ConfirmBalance
     );
     kinds.to_vec()
 }
@@ -88,6 +89,8 @@ async fn every_figure_that_changes_after_the_approval_needs_a_new_one() {
     let mut steps = Vec::new();
     // The approval itself adds an invited treasurer, so no command follows that could differ.
     let mut figures = vec![FigureName::InvitedBy];
+    // These are readings, which `tests/event/balances.rs` finds on real cards.
+    figures.extend([FigureName::Deposit, FigureName::FromBalances]);
     for card in cards::all() {
         let (office, body, shown) = approved(&card).await;
         let unchanged =

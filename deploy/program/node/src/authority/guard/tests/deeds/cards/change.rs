@@ -38,6 +38,8 @@ pub enum Change {
     Delay(u64),
     /// Gives all nodes a cash book, and launches this build without a back end.
     PaidByHand(BuildId),
+    /// Leaves the sponsors 1 and 2 of an inherited event 70 fen each, after their transfers `S-1` and `S-2`.
+    Balances,
     Time(UnixMs),
     Restored,
     /// Installs the sessions' record, and puts its revision into the body here.
@@ -47,6 +49,19 @@ pub enum Change {
     Balance(AccountKind, i64),
     /// Puts an archive of the books into the body, which has this finding.
     Archived(&'static str),
+}
+
+fn balances() -> Value {
+    let changes = [
+        json!("inherited"),
+        json!({ "assumed": { "fen": 210 } }),
+        json!({ "spent": { "fen": 0 } }),
+        json!({ "transferred": { "fen": 70, "reference": "S-1" } }),
+        json!({ "transferred": { "fen": 70, "reference": "S-2" } }),
+    ];
+    let lines: Vec<Value> =
+        [1, 2].iter().flat_map(|id| changes.iter().map(move |change| json!([id, change]))).collect();
+    json!({ "format": FORMAT, "booked_ms": 1, "build": BUILD, "event": "e", "lines": lines })
 }
 
 pub fn body(pointer: &str, value: Value) -> Change {
@@ -199,6 +214,7 @@ impl Change {
                     .await
                     .expect("stored");
             }
+            Change::Balances => office.store(&payment::balance::key(0), &balances()).await,
             Change::Time(at) => office.clock.advance(at.since(NOW)),
             Change::Restored => {
                 let restored = json!({

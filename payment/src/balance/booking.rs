@@ -1,0 +1,99 @@
+//! Decides whether an account takes an entry that treasurers ask for. Pure.
+//!
+//! Invariants: no entry takes more than the balance. An entry that the account has is never added again, so a command
+//! can be repeated at any time.
+
+use ticket::deposit::is_reference;
+use ticket::money::Fen;
+
+use super::{Change, Line, SponsorAccount};
+use crate::cash::{Fact, RefundPart};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The sum is zero, or the reference is no line of text.
+    Malformed,
+    /// The reference is booked with this other sum.
+    ReferenceUsed(Fen),
+    /// The balance is only this much.
+    ExceedsBalance(Fen),
+    /// The balance will change, because the event is not refunded.
+    NotSettled,
+    /// This transfer was booked, and then reversed.
+    Reversed,
+    /// No transfer with this reference stands.
+    NoTransfer,
+    /// A confirmation has to name this balance.
+    OtherBalance(Fen),
+}
+
+/// Returns the line that an entry about a sponsor stands for; `None` for any other entry.
+pub fn line_of(fact: &Fact) -> Option<Line> {
+    let RefundPart { sponsor_id, fen, reference } = fact.refund_part()?.clone();
+    let change = match fact {
+        Fact::Transferred(_) => Change::Transferred { fen, reference },
+        Fact::TakenBack(_) => Change::TakenBack { fen, reference },
+        Fact::Reversed(_) => Change::Reversed { fen, reference },
+        _ => Change::Confirmed { fen, reference },
+    };
+    Some((sponsor_id, change))
+}
+
+impl SponsorAccount {
+    /// Returns true if the change is to be added, and false if nothing is left to do.
+    pub fn takes(&self, change: &Change) -> Result<bool, Refusal> {
+        let (Change::Transferred { fen, reference }
+        | Change::TakenBack { fen, reference }
+        | Change::Reversed { fen, reference }
+        | Change::Confirmed { fen, reference }) = change
+        else {
+            return Err(Refusal::Malformed);
+        };
+        if fen.is_zero() || !is_reference(reference) {
+            return Err(Refusal::Malformed);
+        }
+        if self.has(change) {
+            let is_reversed = matches!(change, Change::Transferred { .. })
+                && self.standing_transfer(reference) != Some(*fen);
+            return if is_reversed { Err(Refusal::Reversed) } else { Ok(false) };
+        }
+        match change {
+            Change::Reversed { .. } => match self.standing_transfer(reference) {
+                Some(sent) if sent == *fen => Ok(true),
+                Some(sent) => Err(Refusal::ReferenceUsed(sent)),
+                None => Err(Refusal::NoTransfer),
+            },
+            Change::Confirmed { .. } if self.assumed_ms().is_none() => Ok(false),
+            Change::Confirmed { .. } if !self.is_settled() => Err(Refusal::NotSettled),
+            Change::Confirmed { .. } if *fen != self.balance() => Err(Refusal::OtherBalance(self.balance())),
+            Change::Confirmed { .. } => Ok(true),
+            Change::Transferred { .. } => self.check_leaving(*fen, self.standing_transfer(reference)),
+            _ => self.check_leaving(*fen, self.taken_back_as(reference)),
+        }
+    }
+
+    fn check_leaving(&self, fen: Fen, booked: Option<Fen>) -> Result<bool, Refusal> {
+        match booked {
+            Some(other) => Err(Refusal::ReferenceUsed(other)),
+            None if fen <= self.balance() => Ok(true),
+            None if self.is_settled() => Err(Refusal::ExceedsBalance(self.balance())),
+            None => Err(Refusal::NotSettled),
+        }
+    }
+
+    /// Returns the sum of the transfer with this reference, unless that is reversed.
+    fn standing_transfer(&self, wanted: &str) -> Option<Fen> {
+        self.changes().rev().find_map(|change| match change {
+            Change::Transferred { fen, reference } if reference == wanted => Some(Some(*fen)),
+            Change::Reversed { reference, .. } if reference == wanted => Some(None),
+            _ => None,
+        })?
+    }
+
+    fn taken_back_as(&self, wanted: &str) -> Option<Fen> {
+        self.changes().find_map(|change| match change {
+            Change::TakenBack { fen, reference } if reference == wanted => Some(*fen),
+            _ => None,
+        })
+    }
+}
