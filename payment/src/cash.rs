@@ -14,7 +14,8 @@
 //! ```
 //! Invariant: each entry has a key of its own and is written once, so entries are only added.
 //!
-//! Not here: the sponsors' money, which outlasts a build (`balance`), who may add an entry (crate `node`), and the copy in the backup store (crate `treasurer`).
+//! Not here: the sponsors' money, which outlasts a build (`balance`), who may add an entry (crate `node`),
+//! and the copy in the backup store (crate `treasurer`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
