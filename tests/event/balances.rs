@@ -38,7 +38,7 @@ impl Desk {
 
 #[test]
 fn an_event_that_is_cancelled_and_launched_again_uses_its_deposit_once() {
-    let desk = Desk::with_small_budget();
+    let mut desk = Desk::with_small_budget();
     desk.list_deposit(1, 150, "B-1");
     desk.types(&format!("{} -o json", launch_later("build")))
         .fails(7, "uncovered")
@@ -53,6 +53,8 @@ fn an_event_that_is_cancelled_and_launched_again_uses_its_deposit_once() {
     desk.edit_script("yuan = \"60.00\"", "yuan = \"600.00\"");
     desk.types(&format!("{} -o json", launch_later("again"))).fails(7, "reference_used");
     desk.edit_script("yuan = \"600.00\"", "yuan = \"60.00\"");
+    // The launch itself must tell the store of the balance that it uses.
+    desk.cluster.stop_treasury();
     desk.types(&launch_later("again")).expect(0);
     assert_eq!(desk.sponsor()["due_fen"], 1_000);
     let from_archive = desk.json("refund show --build build --archive closing/gala.hba");

@@ -226,7 +226,7 @@ impl OldCluster {
         self.dir = "restored";
         let restore = "backup restore --from store --recovery-key cluster/recovery.key --yes";
         let restored = self.attempt(ADMIN, restore);
-        assert!(self.home().join(self.dir).exists(), "{}", restored.err);
+        assert!(self.home().join(self.dir).exists(), "exit {}: {}", restored.code, restored.err);
 
         // A real wallet outlives its cluster, so it must still have what it paid.
         let journal = self.home().join("cluster/wallet/journal");

@@ -84,10 +84,10 @@ pub fn switch<'a>(
             Err(error) if error.kind == ErrorKind::Unknown || !is_first_attempt => Ok(()),
             Err(_) => Directories::update(build, |log| log.asked.retain(|other| *other != asked)).await,
         };
-        if let (Err(error), Ok(outcome)) = (logged, &mut answer) {
-            outcome
-                .warnings
-                .push(format!("{error}; repeat the command, because a restore needs that record"));
+        if let Ok(outcome) = &mut answer {
+            let repeat = |error| format!("{error}; repeat the command, because a restore needs that record");
+            outcome.warnings.extend(logged.err().map(repeat));
+            outcome.warnings.extend(BuildDir::log_funding(connected).await);
         }
         answer
     })

@@ -74,9 +74,12 @@ impl BuildDir {
             self.check_never_begun(connected)?;
             let was_asked = self.records.has_note(ACTIVATED_IN);
             self.records.set_note(ACTIVATED_IN, connected.cluster.disk_mark().as_bytes()).await?;
-            let outcome = self.request_activation(connected, &request).await;
-            match &outcome {
-                Ok(outcome) if outcome.changed => self.note_begun_in(&connected.cluster.name).await,
+            let mut outcome = self.request_activation(connected, &request).await;
+            match &mut outcome {
+                Ok(outcome) if outcome.changed => {
+                    self.note_begun_in(&connected.cluster.name).await;
+                    outcome.warnings.extend(BuildDir::log_funding(connected).await);
+                }
                 Err(refusal) if refusal.kind != ErrorKind::Unknown && !was_asked => {
                     // If the note stays, it only keeps other clusters from this build.
                     let _ = self.records.remove_note(ACTIVATED_IN).await;

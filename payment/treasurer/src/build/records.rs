@@ -232,6 +232,17 @@ impl BuildDir {
         })
     }
 
+    /// Copies the entries that a plan has just booked to the store, because an earlier event's archive offers the
+    /// balances that it finds there. Returns a warning if that fails.
+    pub(crate) async fn log_funding(connected: &Connected) -> Option<String> {
+        let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+        let kept = async { controls::keep(&*connected.store()?, &kv, Look::Always).await };
+        let warning = |error| {
+            format!("the backup store lacks this plan's deposits until the treasury copies them: {error}")
+        };
+        kept.await.err().map(warning)
+    }
+
     /// Takes a step whose result is known only afterwards. The store gets its description first, and keeps it until
     /// `work` has logged the result. So a restore can say which steps to repeat.
     pub(crate) async fn take_logged<T>(
