@@ -12,6 +12,7 @@
 //! Not here: the format of purses (`books/purse.rs`), the rules that data groups apply (`books/payouts.rs`),
 //! and the back ends (crate `providers`).
 
+pub mod carried;
 pub mod file;
 pub mod held_ids;
 pub mod lasting;

@@ -38,7 +38,7 @@ impl Desk {
 
 #[test]
 fn an_event_that_is_cancelled_and_launched_again_uses_its_deposit_once() {
-    let mut desk = Desk::with_small_budget();
+    let desk = Desk::with_small_budget();
     desk.list_deposit(1, 150, "B-1");
     desk.types(&format!("{} -o json", launch_later("build")))
         .fails(7, "uncovered")

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::Value;
 use tests::wallet::SampleWallet;
-use tests::{DevCluster, eventually, program, run};
+use tests::{DevCluster, eventually, path, program, run};
 
 use super::cells;
 use super::desk::{Desk, FINISH, LAUNCH};
@@ -37,17 +37,19 @@ fn by_file(with_wallet: &str) -> String {
 }
 
 #[test]
-fn a_lasting_hold_outlives_its_event_and_a_launch_names_the_others() {
+fn a_hold_outlives_its_event_unless_it_is_for_that_one_only() {
     let desk = Desk::at(DevCluster::up());
     desk.types(LAUNCH).expect(0);
     let first = [701, 702].map(|user| desk.win(user));
-    desk.types("payout hold 701 703 --build build --reason bot --yes").expect(0);
-    desk.types("payout hold 702 --build build --reason bot --lasting --yes").says(0, &["every other event"]);
+    desk.types("payout hold 701 703 --build build --reason bot --this-event-only --yes").expect(0);
+    desk.types("payout hold 702 704 --build build --reason bot --yes").says(0, &["later events"]);
+    desk.types("payout hold 705 --build build --reason bot --lasting --yes").says(0, &["every other event"]);
+    desk.types("payout unhold 704 --build build --reason appeal --yes").expect(0);
     desk.types(&format!("{FINISH} --grace 0")).expect(6);
 
     desk.rename_event("next");
     let launched = desk.types(&LAUNCH.replace("--build build", "--build next")).expect(0);
-    for warning in ["will pay (701, 703)", "lasting hold (702)"] {
+    for warning in ["will pay (701, 703)", "held from earlier events (702, 705)"] {
         assert!(launched.err.contains(warning), "{}", launched.err);
     }
     let second = [701, 702].map(|user| desk.win(user));

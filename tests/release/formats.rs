@@ -22,6 +22,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("event", ":EVENT_FORMAT"),
     ("history", "access/src/ticket_history.rs"),
     ("hold", "purse/hold.rs"),
+    ("hold", "payout/carried.rs"),
     ("hold sweep", "payout/log/sweeps.rs"),
     ("installation", ":INSTALLATION_FORMAT"),
     ("instant list", ":INSTANT_LIST_FORMAT"),

@@ -1,5 +1,5 @@
-//! The ids of the first users whom a build has held. The books have only a digest of a user without a purse, and the
-//! next launch is to name them.
+//! The ids of the first users whom a build has held for its event alone. The books have only a digest of a user without
+//! a purse, and the next launch is to name them.
 
 use serde::{Deserialize, Serialize};
 use ticket::id::BuildId;

@@ -9,6 +9,7 @@
 //!   3 refund    nothing
 //!   4 reviews   review | login...        format 2
 //!   5 lasting   review | login...        format 3; holds that also apply to other events
+//!   6 carried   review | login...        format 4; decisions that also apply to later events
 //! ```
 //! Each purse, row and login follows its length, of 4 bytes. Files never change and are named by their content, so
 //! two logs merge by copying.
@@ -34,7 +35,8 @@ pub use crate::records::LogError;
 use crate::records::{Change, RecordFolder};
 use crate::row::Row;
 
-pub const FORMAT: u8 = 3;
+pub const FORMAT: u8 = 4;
+const LASTING_FORMAT: u8 = 3;
 const REVIEWS_FORMAT: u8 = 2;
 const FIRST_FORMAT: u8 = 1;
 pub const FOLDER: &str = "payouts";
@@ -49,6 +51,7 @@ const PURSES: u8 = 2;
 const REFUND: u8 = 3;
 const REVIEWS: u8 = 4;
 const LASTING: u8 = 5;
+const CARRIED: u8 = 6;
 
 /// A signed purse, and the rows that were new to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +83,30 @@ pub(crate) enum Entry {
 pub struct Reviews {
     pub review: Review,
     pub users: Vec<Login>,
-    /// True for a hold that lasts across events.
-    pub is_lasting: bool,
+    pub reach: Reach,
+}
+
+/// The events to which a hold applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    ThisEvent,
+    /// This event and all later ones.
+    Onward,
+    /// Earlier events too. Only a treasurer lifts it.
+    Lasting,
+}
+
+impl Reach {
+    const ALL: [Reach; 3] = [Reach::ThisEvent, Reach::Onward, Reach::Lasting];
+
+    /// Returns the format and the kind of its files.
+    fn head(self) -> [u8; 2] {
+        match self {
+            Reach::ThisEvent => [REVIEWS_FORMAT, REVIEWS],
+            Reach::Onward => [FORMAT, CARRIED],
+            Reach::Lasting => [LASTING_FORMAT, LASTING],
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -201,12 +226,7 @@ impl PayoutLog {
 
 impl Entry {
     fn encode(&self) -> Vec<u8> {
-        let format = match self {
-            Entry::Reviews(Reviews { is_lasting: true, .. }) => FORMAT,
-            Entry::Reviews(_) => REVIEWS_FORMAT,
-            _ => FIRST_FORMAT,
-        };
-        let mut bytes = vec![format];
+        let mut bytes = vec![FIRST_FORMAT];
         match self {
             Entry::Release { before, ceiling, additions } => {
                 bytes.put_u8(RELEASE);
@@ -219,8 +239,8 @@ impl Entry {
                 purses.iter().for_each(|purse| put_part(&mut bytes, &purse.encode()));
             }
             Entry::Refund => bytes.put_u8(REFUND),
-            Entry::Reviews(Reviews { review, users, is_lasting }) => {
-                bytes.put_u8(if *is_lasting { LASTING } else { REVIEWS });
+            Entry::Reviews(Reviews { review, users, reach }) => {
+                bytes = reach.head().to_vec();
                 review.write(&mut bytes);
                 users.iter().for_each(|user| put_part(&mut bytes, user.to_string().as_bytes()));
             }
@@ -240,11 +260,12 @@ impl Entry {
     }
 
     fn decode(bytes: &[u8]) -> Option<Entry> {
-        let lasting = bytes.strip_prefix(&[FORMAT, LASTING]);
-        if let Some(mut bytes) = lasting.or(bytes.strip_prefix(&[REVIEWS_FORMAT, REVIEWS])) {
+        let reviews =
+            Reach::ALL.into_iter().find_map(|reach| Some((reach, bytes.strip_prefix(&reach.head())?)));
+        if let Some((reach, mut bytes)) = reviews {
             let review = Review::read(&mut bytes)?;
             let users = read_all(bytes, read_login)?;
-            return Some(Entry::Reviews(Reviews { review, users, is_lasting: lasting.is_some() }));
+            return Some(Entry::Reviews(Reviews { review, users, reach }));
         }
         let mut bytes = bytes.strip_prefix(&[FIRST_FORMAT])?;
         match bytes.try_get_u8().ok()? {
@@ -342,11 +363,19 @@ mod tests {
             (Entry::Purses(vec![purse]), [&[1, 2][..], &sized_purse].concat()),
             (Entry::Refund, vec![1, 3]),
             (
-                Entry::Reviews(Reviews { review: held_at(5), users: vec![login(7)], is_lasting: false }),
+                Entry::Reviews(Reviews {
+                    review: held_at(5),
+                    users: vec![login(7)],
+                    reach: Reach::ThisEvent,
+                }),
                 b"\x02\x04\x01\0\0\0\0\0\0\0\x05\0\x03bot\0\0\0\x017".to_vec(),
             ),
             (
-                Entry::Reviews(Reviews { review: held_at(5), users: vec![login(7)], is_lasting: true }),
+                Entry::Reviews(Reviews { review: held_at(5), users: vec![login(7)], reach: Reach::Onward }),
+                b"\x04\x06\x01\0\0\0\0\0\0\0\x05\0\x03bot\0\0\0\x017".to_vec(),
+            ),
+            (
+                Entry::Reviews(Reviews { review: held_at(5), users: vec![login(7)], reach: Reach::Lasting }),
                 b"\x03\x05\x01\0\0\0\0\0\0\0\x05\0\x03bot\0\0\0\x017".to_vec(),
             ),
         ] {

@@ -20,6 +20,7 @@ use ticket::user::{Login, User};
 
 use super::command::PurseCommand;
 use super::id::PurseId;
+use super::log::Reach;
 use super::log::{Addition, Entry, LogError, PayoutLog, Reviews};
 use super::purse::hold::{Hold, Review};
 use super::purse::{CREDITS_MAX, Credit, Purse, Release};
@@ -241,7 +242,7 @@ async fn keep_holds(kv: &dyn Kv, log: &PayoutLog, additions: &[Addition]) -> Res
         }
     }
     for (hold, users) in held {
-        log.keep_reviews(Reviews { review: Review::Held(hold), users, is_lasting: false }).await?;
+        log.keep_reviews(Reviews { review: Review::Held(hold), users, reach: Reach::ThisEvent }).await?;
     }
     Ok(())
 }

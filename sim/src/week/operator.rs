@@ -136,6 +136,8 @@ pub(super) struct Operator {
     /// The table `[payout]` that names the wallet.
     wallet: Settings,
     lasting_holds: BTreeSet<Login>,
+    /// The event from which each of these users is held.
+    carried_holds: BTreeMap<Login, usize>,
     is_disk_full: AtomicBool,
     /// The hosts of the running treasuries, the older first.
     treasuries: Vec<&'static str>,
@@ -218,6 +220,7 @@ impl Operator {
             interruptions: Mutex::default(),
             is_crash_due: false,
             lasting_holds: BTreeSet::new(),
+            carried_holds: BTreeMap::new(),
             is_disk_full: AtomicBool::new(false),
             treasuries: Vec::new(),
             upsets: Mutex::default(),

@@ -145,6 +145,11 @@ fn advice_never_pays_again_whom_finance_has_paid_by_hand() {
 }
 
 #[test]
+fn a_hold_carries_over_to_the_next_event_through_a_restore_until_it_is_lifted() {
+    play("snapshot,hold,restore,next-event,win,release,unhold");
+}
+
+#[test]
 fn a_lasting_hold_outlives_a_restore_and_its_event_until_it_is_lifted() {
     play("snapshot,hold-lasting,restore,next-event,win,release,unhold");
 }

@@ -16,10 +16,12 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Reason, Result};
 use admin::http::json_body;
+use admin::money::store_error;
 use admin::security::withdrawal::is_withdrawn;
 use admin::text::quoted;
 use futures_util::future::BoxFuture;
 use http::Method;
+use payment::payout::carried;
 use payment::records::RecordFolder;
 use ticket::sign::VerifyingKey;
 
@@ -31,6 +33,8 @@ const BEGUN: &str = "begun";
 const ACTIVATED_IN: &str = "activated-in";
 /// Time that a node may need for each order and each file of a build that it activates.
 const ACTIVATION_PER_ENTRY: Duration = Duration::from_millis(1);
+/// The same for each hold that it carries over.
+const ACTIVATION_PER_HOLD: Duration = Duration::from_micros(500);
 
 /// Returns true if a build's records show that its event has begun, or may have.
 pub fn was_activated(records: &RecordFolder) -> bool {
@@ -76,7 +80,8 @@ impl BuildDir {
             self.records.set_note(ACTIVATED_IN, connected.cluster.disk_mark().as_bytes()).await?;
             let mut outcome = self.request_activation(connected, &request).await;
             match &mut outcome {
-                Ok(outcome) if outcome.changed => {
+                // A call that has reached two nodes may be answered by the one that changed nothing.
+                Ok(outcome) => {
                     self.note_begun_in(&connected.cluster.name).await;
                     outcome.warnings.extend(BuildDir::log_funding(connected).await);
                 }
@@ -96,7 +101,12 @@ impl BuildDir {
         request: &ActivateRequest,
     ) -> Result<EventOutcome> {
         let entries = u32::try_from(self.manifest.batches.len() + self.manifest.files.len());
-        let work = ACTIVATION_PER_ENTRY * entries.expect("the planner limits both");
+        let mut work = ACTIVATION_PER_ENTRY * entries.expect("the planner limits both");
+        if !request.dry_run {
+            let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+            let held = carried::held_users(&kv).await.map_err(store_error)?.len();
+            work += ACTIVATION_PER_HOLD.saturating_mul(u32::try_from(held).unwrap_or(u32::MAX));
+        }
         let answer = connected.call_any_for(work, Method::PUT, "/v1/event", json_body(request)?).await;
         let hint = "check `hongbao slot list`, or repeat the command, which is safe";
         answer.map_err(|error: OpError| error.of_command(request.dry_run, hint))

@@ -25,7 +25,7 @@ use kvsvr::api::Kv;
 use payment::cash::{CashBook, Way};
 use payment::payout::file::LeftOut;
 use payment::payout::id::PurseId;
-use payment::payout::log::{Reviews, SweptReviews};
+use payment::payout::log::{Reach, Reviews, SweptReviews};
 use payment::payout::purse::Purse;
 use payment::payout::purse::hold::Review;
 use payment::payout::{lasting, store};
@@ -121,10 +121,8 @@ impl Holds<'_> {
     async fn check(&self, step: HoldStep) -> Result<()> {
         let configured = self.connected.cluster.payout.as_ref().map(|settings| settings.backend);
         let way = CashBook::read(self.kv, self.id()).await?.way().unwrap_or(Way::of(configured));
-        // Lasting holds also concern other events.
-        let may_last = step == HoldStep::HoldLasting
-            || (step == HoldStep::Lift && !lasting::read_all(self.kv).await?.is_empty());
-        if way == Way::ByHand && !may_last {
+        // Lasting holds also concern other events, and a hold that is lifted may be an earlier event's.
+        if way == Way::ByHand && !matches!(step, HoldStep::Hold(Reach::Lasting) | HoldStep::Lift) {
             let message = "this event was launched without a table [payout], so hongbao pays nobody and a hold \
                            would stop nothing: leave these users out where you pay";
             return Err(OpError::new(ErrorKind::Invalid, message));
@@ -213,7 +211,7 @@ impl Holds<'_> {
     ) -> BoxFuture<'a, Result<HoldReport>> {
         Box::pin(async move {
             check_reason(reason)?;
-            if step == HoldStep::HoldLasting {
+            if step == HoldStep::Hold(Reach::Lasting) {
                 check_lasting_users(users.len())?;
             }
             self.check(step).await?;
@@ -255,8 +253,8 @@ impl Holds<'_> {
         if step == HoldStep::Lift {
             self.count_money(&ids, report).await?;
         }
-        let is_lasting = step == HoldStep::HoldLasting;
-        self.send(&review, users, reason, is_lasting).await?;
+        let reach = if let HoldStep::Hold(reach) = step { reach } else { Reach::Onward };
+        self.send(&review, users, reason, reach).await?;
         if step != HoldStep::Lift {
             self.count_money(&ids, report).await?;
         }
@@ -277,11 +275,8 @@ impl Holds<'_> {
         Ok(())
     }
 
-    async fn send(&self, review: &Review, users: &[Login], reason: &str, lasting: bool) -> Result<()> {
-        let reason = reason.to_owned();
-        let request =
-            HoldRequest { reason, at_ms: review.at(), users: users.to_vec(), lasting, purses: Vec::new() };
-        self.post(review, &request).await
+    async fn send(&self, review: &Review, users: &[Login], reason: &str, reach: Reach) -> Result<()> {
+        self.post(review, &HoldRequest::new(reason, review.at(), users.to_vec(), reach)).await
     }
 
     async fn post(&self, review: &Review, request: &HoldRequest) -> Result<()> {
@@ -303,19 +298,22 @@ impl Holds<'_> {
         let log = self.build.payout_log();
         let mut replayed = Replayed::default();
         for entry in log.reviews().map_err(RecoverError::from)? {
-            let Reviews { review, users, is_lasting } = entry.map_err(RecoverError::from)?;
+            let Reviews { review, users, reach } = entry.map_err(RecoverError::from)?;
             let stored = store::reviews(self.kv, &self.purse_ids(&users)).await.map_err(store_error)?;
             let missing = outdated(&review, &users, &stored);
             let count = if review.hold().is_some() { &mut replayed.held } else { &mut replayed.lifted };
-            *count += missing.len() as u64;
+            // The sweeps below have the same decisions.
+            if reach != Reach::Onward {
+                *count += missing.len() as u64;
+            }
             if dry_run {
                 continue;
             }
             let reason = replayed_reason(&review);
-            // This build may have a lasting hold that the others lack.
-            let unsent = if is_lasting { users } else { missing };
+            // This build may have a hold that the others lack.
+            let unsent = if reach == Reach::ThisEvent { missing } else { users };
             for some in unsent.chunks(USERS_PER_REQUEST) {
-                self.send(&review, some, reason, is_lasting).await?;
+                self.send(&review, some, reason, reach).await?;
             }
         }
         for entry in log.swept()? {
@@ -326,10 +324,9 @@ impl Holds<'_> {
             *count += missing.len() as u64;
             for some in missing.chunks(USERS_PER_REQUEST).filter(|_| !dry_run) {
                 let purses = some.iter().map(|purse| HEXLOWER.encode(&purse.to_bytes())).collect();
-                let reason = replayed_reason(&review).to_owned();
                 let request =
-                    HoldRequest { reason, at_ms: review.at(), users: Vec::new(), lasting: false, purses };
-                self.post(&review, &request).await?;
+                    HoldRequest::new(replayed_reason(&review), review.at(), Vec::new(), Reach::Onward);
+                self.post(&review, &HoldRequest { purses, ..request }).await?;
             }
         }
         Ok(replayed)

@@ -101,7 +101,7 @@ impl Operator {
         self.outside().history.events.push(seen);
         self.note_funding(number);
         self.pay_in(number);
-        self.expect_lasting_holds(number);
+        self.expect_earlier_holds(number);
         Ok(Some(format!("event {number} has build {build}")))
     }
 

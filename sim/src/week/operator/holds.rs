@@ -7,6 +7,7 @@ use std::time::Duration;
 use admin::error::Result;
 use admin::money::holds::HoldStep;
 use futures_util::FutureExt;
+use payment::payout::log::Reach;
 use rand::seq::SliceRandom;
 use ticket::id::{PacketId, UserId};
 use ticket::user::Login;
@@ -76,18 +77,28 @@ impl Operator {
         let build = &BuildDir::load(Arc::new(disk.mount()), path)?.attach(connected);
         let treasurer = self.treasurer(build)?;
         let holds = Holds { connected, kv: &*treasurer.money().sources().kv, build };
-        self.command(async |_| holds.take(HoldStep::Hold, &users, REASON, &|_| {}).await).await?;
+        self.command(async |_| holds.take(HoldStep::Hold(Reach::ThisEvent), &users, REASON, &|_| {}).await)
+            .await?;
         self.upsets.lock().reviewed_ms = Some(time::elapsed_ms());
         tokio::time::sleep(LANDED_WITHIN).await;
         self.bar_payments(first);
         Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }
 
-    /// Changes the records of the holds of these users that are not lifted: in one event or, if they last, in all.
+    /// Returns the first event of a user's hold that has carried over to this one, or was made in it.
+    fn origin_of_hold(&self, number: usize, user: &Login) -> Option<usize> {
+        self.carried_holds.get(user).copied().filter(|origin| *origin <= number)
+    }
+
+    /// Changes the records of the holds that freeing these users in an event lifts.
     fn record_holds(&self, number: usize, users: &[Login], change: impl Fn(&mut SeenHold)) {
-        let build = self.dir(number).manifest.build;
+        let builds: Vec<_> = (0..self.events.len()).map(|other| self.dir(other).manifest.build).collect();
         for hold in &mut self.outside().history.holds {
-            let applies = hold.build == build || self.lasting_holds.contains(&hold.user);
+            let is_carried = self
+                .origin_of_hold(number, &hold.user)
+                .is_some_and(|origin| builds[origin..].contains(&hold.build));
+            let applies =
+                hold.build == builds[number] || is_carried || self.lasting_holds.contains(&hold.user);
             if applies && users.contains(&hold.user) && !hold.is_lifted {
                 change(hold);
             }
@@ -99,7 +110,8 @@ impl Operator {
             return Ok(None);
         }
         let users = self.half_of(self.all_users());
-        self.hold_users(number, HoldStep::Hold, &users).await?;
+        self.carried_holds.extend(users.iter().map(|user| (*user, number)));
+        self.hold_users(number, Reach::Onward, &users).await?;
         Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }
 
@@ -113,25 +125,29 @@ impl Operator {
         }
         let users = self.half_of(self.all_users());
         self.lasting_holds.extend(&users);
-        self.hold_users(number, HoldStep::HoldLasting, &users).await?;
+        self.hold_users(number, Reach::Lasting, &users).await?;
         Ok(Some(format!("users {}", schedule::list(&users))))
     }
 
-    /// Records that the lasting holds apply to a new event.
-    pub(super) fn expect_lasting_holds(&self, number: usize) {
+    /// Records that the holds which outlast their event apply to a new one.
+    pub(super) fn expect_earlier_holds(&self, number: usize) {
         let first = self.outside().history.holds.len();
-        self.attempt_holds(number, &Vec::from_iter(self.lasting_holds.iter().copied()));
+        let users = self.lasting_holds.iter().chain(self.carried_holds.keys());
+        self.attempt_holds(number, &Vec::from_iter(users.copied()));
         self.bar_payments(first);
     }
 
-    async fn hold_users(&self, number: usize, step: HoldStep, users: &[Login]) -> Result<()> {
+    async fn hold_users(&self, number: usize, reach: Reach, users: &[Login]) -> Result<()> {
         let first = self.outside().history.holds.len();
-        let applies =
-            |other: &usize| *other == number || (step == HoldStep::HoldLasting && self.can_hold(*other));
+        let applies = |other: &usize| match reach {
+            Reach::ThisEvent => *other == number,
+            Reach::Onward => *other >= number,
+            Reach::Lasting => self.can_hold(*other),
+        };
         for other in (0..self.events.len()).filter(applies) {
             self.attempt_holds(other, users);
         }
-        self.review(number, step, users).await?;
+        self.review(number, HoldStep::Hold(reach), users).await?;
         tokio::time::sleep(LANDED_WITHIN).await;
         self.bar_payments(first);
         Ok(())
@@ -170,6 +186,7 @@ impl Operator {
         self.review(number, HoldStep::Lift, &users).await?;
         self.record_holds(number, &users, |hold| hold.is_lifted = true);
         self.lasting_holds.retain(|user| !users.contains(user));
+        self.carried_holds.retain(|user, origin| number < *origin || !users.contains(user));
         self.watch_payments(number).await?;
         Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }
@@ -195,7 +212,7 @@ impl Operator {
         let apps = self.shake_all(number).await?;
         let last_open = now();
         let new = &self.told_packets(number) - &earlier;
-        self.hold_users(number, HoldStep::Hold, suspects).await?;
+        self.hold_users(number, Reach::ThisEvent, suspects).await?;
 
         skip_to(first_open.plus(DELAY - CHECKED_BEFORE)).await;
         tokio::time::sleep(FOLLOWED_FOR).await;

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use kvsvr::api::Kv;
 use payment::payout::log::PayoutLog;
 use payment::payout::mandate::{self, Pause};
-use payment::payout::{lasting, store};
+use payment::payout::{carried, lasting, store};
 use payment::records::StoreFault;
 use payment::{balance, restored};
 use serde::de::DeserializeOwned;
@@ -213,8 +213,8 @@ async fn sweep_holds(store: &Store, kv: &dyn Kv) -> Result<()> {
         if settled.contains(&stored.build) || events.iter().all(|event| event.record.build != stored.build) {
             continue;
         }
-        let reviews = store::all_reviews(kv, stored.build).await;
-        let reviews = reviews.map_err(|error| OpError::repeatable("reading the holds", error))?;
+        let unread = |error| OpError::repeatable("reading the holds", error);
+        let reviews = store::all_reviews(kv, stored.build).await.map_err(unread)?;
         if !reviews.is_empty() {
             let records = store.records(stored.build);
             match records.refresh().await {
@@ -222,7 +222,11 @@ async fn sweep_holds(store: &Store, kv: &dyn Kv) -> Result<()> {
                 Err(error) if error.fault() == Some(StoreFault::Damaged) => continue,
                 read => read?,
             }
-            PayoutLog::of(records).keep_swept(reviews).await?;
+            let log = PayoutLog::of(records);
+            log.keep_swept(reviews).await?;
+            for decision in carried::made_in(kv, stored.build).await.map_err(unread)? {
+                log.keep_reviews(decision).await?;
+            }
         }
     }
     Ok(())

@@ -4,6 +4,7 @@
 
 use kvsvr::api::Kv;
 use payment::payout::lasting;
+use payment::payout::log::Reach;
 use payment::payout::purse::hold::{Hold, REASON_BYTES_MAX, Review};
 use serde::{Deserialize, Serialize};
 use ticket::id::BuildId;
@@ -27,23 +28,45 @@ pub struct HoldRequest {
     /// True for a hold that also applies to every other build, until it is lifted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lasting: bool,
+    /// True for a hold that later builds do not get.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub this_event_only: bool,
     /// Further users, by the ids of their purses in hexadecimal. A catch-up may know no more of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub purses: Vec<String>,
 }
 
+impl HoldRequest {
+    pub fn new(reason: &str, at_ms: UnixMs, users: Vec<Login>, reach: Reach) -> HoldRequest {
+        HoldRequest {
+            reason: reason.to_owned(),
+            at_ms,
+            users,
+            lasting: reach == Reach::Lasting,
+            this_event_only: reach == Reach::ThisEvent,
+            purses: Vec::new(),
+        }
+    }
+
+    pub fn reach(&self) -> Reach {
+        match (self.lasting, self.this_event_only) {
+            (true, _) => Reach::Lasting,
+            (false, true) => Reach::ThisEvent,
+            (false, false) => Reach::Onward,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldStep {
-    Hold,
-    /// Holds users in every event, also in later ones.
-    HoldLasting,
+    Hold(Reach),
     Lift,
 }
 
 impl HoldStep {
     pub fn review(self, reason: &str, at_ms: UnixMs) -> Review {
         match self {
-            HoldStep::Hold | HoldStep::HoldLasting => Review::Held(Hold { reason: reason.to_owned(), at_ms }),
+            HoldStep::Hold(_) => Review::Held(Hold { reason: reason.to_owned(), at_ms }),
             HoldStep::Lift => Review::Lifted(at_ms),
         }
     }
@@ -63,7 +86,7 @@ pub fn check_reason(reason: &str) -> Result<()> {
 pub fn check_lasting_users(users: usize) -> Result<()> {
     if users > lasting::USERS_MAX {
         let message = format!(
-            "{users} users would have a lasting hold, and at most {} can: hold these in each event, without --lasting",
+            "{users} users would have a lasting hold, and at most {} can: leave out --lasting, and later events still hold them",
             lasting::USERS_MAX
         );
         return Err(OpError::new(ErrorKind::Invalid, message));

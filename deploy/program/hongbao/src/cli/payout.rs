@@ -9,6 +9,7 @@ mod terms;
 use admin::error::Result;
 use admin::money::holds::HoldStep;
 use clap::Subcommand;
+use payment::payout::log::Reach;
 use shell::output::Format;
 use treasurer::cash::Booking;
 
@@ -18,20 +19,23 @@ use super::cash::BookingArgs;
 pub(super) enum PayoutCommand {
     #[command(flatten)]
     Steer(steer::SteerCommand),
-    /// Pay nothing more to some users of an event until a treasurer lifts their holds
+    /// Pay nothing more to some users, in this event and later ones, until their holds are lifted
     ///
     /// The users need not have won yet. Their money stays owed, and can lapse after the deadline. Support sees the
     /// reason; a user sees only that the payment is under review.
     Hold {
         #[command(flatten)]
         args: hold::HoldArgs,
-        /// Hold them in every event, also in later ones, until `payout unhold`; at most 10,000 users in all
+        /// Hold them in earlier events too, so that only a treasurer can free them; at most 10,000 users in all
         #[arg(long)]
         lasting: bool,
+        /// Let later events pay them
+        #[arg(long, conflicts_with = "lasting")]
+        this_event_only: bool,
     },
     /// Lift users' holds, so that they are paid; needs a treasurer
     ///
-    /// A lasting hold is lifted in every event.
+    /// A hold is lifted in every event that it applies to.
     Unhold(hold::HoldArgs),
     #[command(flatten)]
     File(file::FileCommand),
@@ -51,9 +55,13 @@ pub(super) enum PayoutCommand {
 pub(super) async fn run(command: PayoutCommand, format: Format) -> Result<()> {
     match command {
         PayoutCommand::Steer(command) => Box::pin(steer::run(command, format)).await,
-        PayoutCommand::Hold { args, lasting } => {
-            let step = if lasting { HoldStep::HoldLasting } else { HoldStep::Hold };
-            Box::pin(hold::run(args, step, format)).await
+        PayoutCommand::Hold { args, lasting, this_event_only } => {
+            let reach = match (lasting, this_event_only) {
+                (true, _) => Reach::Lasting,
+                (_, true) => Reach::ThisEvent,
+                _ => Reach::Onward,
+            };
+            Box::pin(hold::run(args, HoldStep::Hold(reach), format)).await
         }
         PayoutCommand::Unhold(args) => Box::pin(hold::run(args, HoldStep::Lift, format)).await,
         PayoutCommand::File(command) => Box::pin(file::run(command, format)).await,

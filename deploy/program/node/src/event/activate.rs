@@ -33,7 +33,7 @@ use world::{Clock, UnixMs};
 use crate::context::AdminContext;
 use crate::event::amend::switch::{name_under, with_windows};
 use crate::event::format;
-use crate::event::holds::lasting;
+use crate::event::holds::{carried, lasting};
 use crate::event::{amend, record, steer, succession};
 use crate::logins::sessions;
 use crate::payouts::balances::Switch;
@@ -76,6 +76,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         cash::begin(kv, record.build, Way::of(backend), now).await?;
         books.open(&manifest).await?;
         let copied = lasting::copy_into(kv, record.build, &[]).await?;
+        carried::copy_into(kv, record.build).await?;
         exposures::begin_sum(kv, record.build).await?;
         if !records::change_event(kv, admin.node, (change, now), revision, record).await?
             && records::event(kv).await?.is_none_or(|active| active.record.build != record.build)
@@ -88,6 +89,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         let count = manifest.count;
         journal::note([format!("active event: {before} -> {event}, with {fen} yuan for {count} packets")]);
         lasting::copy_into(kv, record.build, &copied).await?;
+        carried::copy_into(kv, record.build).await?;
         warnings.extend(amend::book(admin, record).await);
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;

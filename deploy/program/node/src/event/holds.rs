@@ -1,5 +1,6 @@
 //! Stores holds in the books, and lifts them, for people who ask at the admin port.
 
+pub(crate) mod carried;
 pub(crate) mod lasting;
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ use payment::cash::{CashBook, Way};
 use payment::payout::command::PurseCommand;
 use payment::payout::held_ids::{self, HeldIds};
 use payment::payout::id::PurseId;
+use payment::payout::log::Reach;
 use payment::payout::purse::hold::Review;
 use payment::payout::store;
 use ticket::control::FORMAT;
@@ -30,7 +32,8 @@ use crate::context::{AdminContext, parse_json};
 const AHEAD_MAX: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn hold(admin: &AdminContext, build: BuildId, body: &[u8]) -> Result<()> {
-    Box::pin(take(admin, build, HoldStep::Hold, parse_json(body)?)).await
+    let request: HoldRequest = parse_json(body)?;
+    Box::pin(take(admin, build, HoldStep::Hold(request.reach()), request)).await
 }
 
 pub(crate) async fn lift(admin: &AdminContext, build: BuildId, body: &[u8]) -> Result<()> {
@@ -51,13 +54,12 @@ pub(crate) async fn review(admin: &AdminContext, build: BuildId, body: &[u8], by
         return Err(OpError::new(ErrorKind::Refused, message));
     }
     let configured = Way::of(admin.cluster.payout.as_ref().map(|settings| settings.backend));
-    if CashBook::read(kv, build).await?.way().unwrap_or(configured) == Way::ByHand {
+    if is_held && CashBook::read(kv, build).await?.way().unwrap_or(configured) == Way::ByHand {
         let message = "finance pays this event's winners by hand, so a hold would stop nothing: tell finance";
         return Err(OpError::new(ErrorKind::Refused, message));
     }
-    let at_ms = admin.clock.now();
-    let request = HoldRequest { reason, at_ms, users: vec![user], lasting: false, purses: Vec::new() };
-    let step = if is_held { HoldStep::Hold } else { HoldStep::Lift };
+    let request = HoldRequest::new(&reason, admin.clock.now(), vec![user], Reach::Onward);
+    let step = if is_held { HoldStep::Hold(Reach::Onward) } else { HoldStep::Lift };
     Box::pin(take(admin, build, step, request)).await
 }
 
@@ -77,21 +79,29 @@ async fn take(admin: &AdminContext, build: BuildId, step: HoldStep, request: Hol
     let kv = &*admin.kv;
     let commands = commands(build, step, &request, admin.clock.now())?;
     check_build(kv, build).await?;
-    let HoldRequest { reason, at_ms, users, lasting: is_lasting, .. } = request;
-    let in_every_build = match step.review(&reason, at_ms) {
-        Review::Held(hold) if is_lasting => lasting::hold(kv, hold, &users).await?,
-        Review::Held(_) => 0,
-        Review::Lifted(_) => lasting::lift(kv, at_ms, &users).await?,
+    let HoldRequest { reason, at_ms, users, .. } = request;
+    let review = step.review(&reason, at_ms);
+    let in_every_build = match (&review, step) {
+        (Review::Held(hold), HoldStep::Hold(Reach::Lasting)) => {
+            lasting::hold(kv, hold.clone(), &users).await?
+        }
+        (Review::Held(_), _) => 0,
+        (Review::Lifted(_), _) => lasting::lift(kv, at_ms, &users).await?,
     };
-    if !(is_lasting && step == HoldStep::Hold) {
+    if step != HoldStep::Hold(Reach::Lasting) {
         execute(kv, &commands).await?;
     }
-    if step == HoldStep::Hold
+    match step {
+        HoldStep::Hold(Reach::Onward) => carried::hold(kv, build, &review, &users).await?,
+        HoldStep::Hold(_) => {}
+        HoldStep::Lift => carried::lift(kv, build, &review, &users).await?,
+    }
+    if step == HoldStep::Hold(Reach::ThisEvent)
         && let Err(error) = keep_ids(kv, build, &users).await
     {
         tracing::warn!(%error, "the users are held, but the next launch may not name them");
     }
-    let verb = if step == HoldStep::Hold { "held" } else { "no longer held" };
+    let verb = if step == HoldStep::Lift { "no longer held" } else { "held" };
     let mut notes = vec![format!("users of build {build} {verb}: {}", commands.len())];
     notes.extend((in_every_build > 0).then(|| format!("users {verb} in every event: {in_every_build}")));
     journal::note(notes);
@@ -169,14 +179,8 @@ mod tests {
     #[test]
     fn a_hold_that_could_not_be_stored_shown_or_lifted_is_refused() {
         let user: Login = "ada".parse().expect("a login");
-        let sound = || HoldRequest {
-            reason: "bot".to_owned(),
-            at_ms: UnixMs(5),
-            users: vec![user],
-            lasting: false,
-            purses: Vec::new(),
-        };
-        let is_taken = |request| commands(BUILD, HoldStep::Hold, &request, UnixMs(5)).is_ok();
+        let sound = || HoldRequest::new("bot", UnixMs(5), vec![user], Reach::Onward);
+        let is_taken = |request| commands(BUILD, HoldStep::Hold(Reach::Onward), &request, UnixMs(5)).is_ok();
         assert!(is_taken(sound()));
         assert!(!is_taken(HoldRequest { reason: "红".repeat(101), ..sound() }));
         assert!(!is_taken(HoldRequest { reason: "bot\npaid".to_owned(), ..sound() }));

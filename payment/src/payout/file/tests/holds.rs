@@ -53,6 +53,10 @@ async fn a_release_logs_the_holds_that_were_set_from_another_directory() {
     let logged: Vec<_> = log.reviews().expect("listed").collect();
     assert_eq!(
         logged,
-        [Ok(crate::payout::log::Reviews { review: held_at(1), users: vec![login(2)], is_lasting: false })]
+        [Ok(crate::payout::log::Reviews {
+            review: held_at(1),
+            users: vec![login(2)],
+            reach: crate::payout::log::Reach::ThisEvent
+        })]
     );
 }

@@ -1,4 +1,4 @@
-//! Names the users whom the last event held, before the next one pays them.
+//! Names the users whom the next event holds, and those whose holds end with the last one.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use admin::text::title_of;
 use kvsvr::api::Kv;
 use payment::payout::held_ids::{self, HeldIds};
 use payment::payout::id::PurseId;
-use payment::payout::{lasting, store};
+use payment::payout::{carried, lasting, store};
 use ticket::user::Login;
 use world::text::grouped;
 
@@ -31,10 +31,11 @@ fn list(mut names: Vec<String>, count: usize) -> String {
 
 /// Returns a warning about the holds that end with the last event, and one about those that last.
 pub async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
-    let lasting: Vec<_> = lasting::users(&lasting::read_all(kv).await?).collect();
+    let mut staying: BTreeSet<Login> = lasting::users(&lasting::read_all(kv).await?).collect();
+    staying.extend(carried::held_users(kv).await.map_err(store_error)?);
     let mut warnings = Vec::new();
     if let Some(last) = records::event(kv).await?.map(|last| last.record) {
-        let carried: BTreeSet<PurseId> = lasting.iter().map(|user| PurseId::of(last.build, user)).collect();
+        let carried: BTreeSet<PurseId> = staying.iter().map(|user| PurseId::of(last.build, user)).collect();
         let mut ending = store::held(kv, last.build).await.map_err(store_error)?;
         ending.retain(|purse| !carried.contains(purse));
         let count = ending.len();
@@ -49,18 +50,18 @@ pub async fn warnings(kv: &dyn Kv) -> Result<Vec<String>> {
         if count > 0 {
             warnings.push(format!(
                 "event {} held {} users, whom this event will pay ({}); to stop that, repeat their `payout \
-                 hold` with --lasting",
+                 hold` without --this-event-only",
                 title_of(&last),
                 grouped(count as u64),
                 list(names, count)
             ));
         }
     }
-    if !lasting.is_empty() {
-        let names = list(lasting.iter().copied().map(shown).collect(), lasting.len());
+    if !staying.is_empty() {
+        let names = list(staying.iter().copied().take(NAMED_MAX).map(shown).collect(), staying.len());
         warnings.push(format!(
-            "{} users have a lasting hold ({names}); it stops only the payments that hongbao makes",
-            grouped(lasting.len() as u64)
+            "{} users are still held from earlier events ({names}); `payout unhold` frees them",
+            grouped(staying.len() as u64)
         ));
     }
     Ok(warnings)

@@ -9,13 +9,14 @@ use admin::api::history::EventDetails;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::payout;
+use admin::money::store_error;
 use admin::text::{local_time, span};
 use clap::Args;
 use finance::ledger::LedgerKind;
 use finance::{tax, winners};
 use payment::archive::Archive;
 use payment::deletion::Totals;
-use payment::payout::lasting;
+use payment::payout::store;
 use payment::reconcile::report::Accepted;
 use payment::reconcile::{FindingKind, Report};
 use serde_json::{Value, json};
@@ -338,8 +339,10 @@ impl FinishArgs {
         shown["next_command"] = json!(next_line);
         shown["next"] = json!(shell::hint::advise(next, Some(directory)));
         let mut winners = winners_sentence(plan, remains, build.manifest.tax_rate().is_some());
-        if !remains.to_pay_by_hand.is_zero() && !lasting::read_all(kv).await?.is_empty() {
-            winners += " Some users have a lasting hold, which that list ignores; `payout reroute` lets hongbao pay, and hold them.";
+        if !remains.to_pay_by_hand.is_zero()
+            && !store::held(kv, build.manifest.build).await.map_err(store_error)?.is_empty()
+        {
+            winners += " Some users are held, which that list ignores; `payout reroute` lets hongbao pay, and hold them.";
         }
         let due = |it: &tax::Exported| {
             let returns: Vec<String> =

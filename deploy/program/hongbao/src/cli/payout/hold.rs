@@ -9,6 +9,7 @@ use admin::money::users::shown;
 use clap::Args;
 use finance::list_summary::ListSummary;
 use finance::user_list::{self, UserList};
+use payment::payout::log::Reach;
 use serde::Serialize;
 use shell::output::{Format, print};
 use shell::place::Place;
@@ -102,7 +103,7 @@ pub(super) async fn run(args: HoldArgs, step: HoldStep, format: Format) -> Resul
         holds.take(step, &ids, &reason, &tell).await?
     };
     let pending = holds.pending(&ids).await;
-    let lasting = step == HoldStep::HoldLasting;
+    let lasting = step == HoldStep::Hold(Reach::Lasting);
     let shown =
         Shown { event, build: build.manifest.build, dry_run, lasting, pending, list: list.as_ref(), report };
     print(format, &shown, |shown| with_list(describe(step, &name, &shown.report, pending, dry_run)))
@@ -126,28 +127,28 @@ fn describe(
     is_preview: bool,
 ) -> String {
     let verb = match (step, is_preview) {
-        (HoldStep::Hold | HoldStep::HoldLasting, true) => "would hold",
-        (HoldStep::Hold | HoldStep::HoldLasting, false) => "held",
+        (HoldStep::Hold(_), true) => "would hold",
+        (HoldStep::Hold(_), false) => "held",
         (HoldStep::Lift, true) => "would free",
         (HoldStep::Lift, false) => "freed",
     };
     let count = if step == HoldStep::Lift { report.held_before } else { report.users };
     let noun = if count == 1 { "user" } else { "users" };
-    let others = if step == HoldStep::HoldLasting {
-        ", and in every other event that hongbao pays, until they are freed"
-    } else {
-        ""
+    let others = match step {
+        HoldStep::Hold(Reach::Lasting) => ", and in every other event, until they are freed",
+        HoldStep::Hold(Reach::Onward) => ", and in later events, until they are freed",
+        HoldStep::Hold(Reach::ThisEvent) | HoldStep::Lift => "",
     };
     let mut lines = vec![format!("{verb} {} {noun} in {event}{others}", grouped(count))];
     let unchanged = match step {
-        HoldStep::Hold | HoldStep::HoldLasting => ("held before", report.held_before),
+        HoldStep::Hold(_) => ("held before", report.held_before),
         HoldStep::Lift => {
             ("not held in this event, or mistyped (case matters)", report.users - report.held_before)
         }
     };
     let lasting = match step {
         HoldStep::Lift => "with a lasting hold, so also freed in every other event",
-        HoldStep::Hold | HoldStep::HoldLasting => "with a lasting hold before",
+        HoldStep::Hold(_) => "with a lasting hold before",
     };
     for (what, count) in
         [unchanged, (lasting, report.lasting_before), ("with nothing released so far", report.without_purse)]
