@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use tests::people::People;
 use tests::wallet::SampleWallet;
 use tests::{DevCluster, eventually, path, program, run};
 
@@ -178,4 +179,33 @@ fn a_cluster_with_a_real_wallet_refuses_sample_rows_in_a_launch_and_in_an_amendm
     desk.types(LAUNCH).expect(0);
     write(sample_row);
     desk.types("event amend --budget gala.csv --build build --yes -o json").fails(7, "sample_rows");
+}
+
+#[test]
+fn revoking_the_approver_of_a_launch_files_the_request_that_pays_later_winners() {
+    let mut desk = Desk::at(DevCluster::up());
+    desk.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    let folder = path(desk.folder.path());
+    let people = People { cluster: desk.cluster };
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    people.add(Some("ada"), "cy", "treasurer", Some("bob"));
+    let launch = LAUNCH.replace("gala.", &format!("{folder}/gala."));
+    let launch = launch.replace("--build build", &format!("--build {folder}/build --follow"));
+    people.approve("bob", &people.types("ada", &launch).expect(7));
+    let _following = people.starts("ada", &launch);
+    let cluster = &people.cluster;
+    let pays = |user: u64, before: u64| {
+        let fen = before + cluster.win_and_open("a1", "b1", &cluster.user(user)).fen;
+        eventually("the winner is paid", || {
+            (cluster.json("payout status")["builds"][0]["paid_fen"] == fen).then_some(())
+        });
+        fen
+    };
+    let paid = pays(701, 0);
+
+    let revoked = people.types("ada", "person revoke bob").expect(0);
+    assert!(revoked.err.contains("no further winner of event gala"), "{}", revoked.err);
+    people.approve("cy", &revoked);
+    pays(702, paid);
 }

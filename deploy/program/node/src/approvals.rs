@@ -363,6 +363,7 @@ pub(crate) fn check_approval(record: &Approval, id: &str, by: &str) -> Result<()
     let obstacle = match record.state {
         ApprovalState::Waiting => None,
         ApprovalState::Approved if approver == by => None,
+        ApprovalState::InUse if approver == by && record.is_refiled() => None,
         ApprovalState::Approved => Some(format!("{approver} has approved it already")),
         ApprovalState::InUse | ApprovalState::Spent => Some(format!(
             "{asker} has already used the approval of {approver}. Another action needs a new request"
@@ -388,10 +389,11 @@ pub(crate) fn check_approval(record: &Approval, id: &str, by: &str) -> Result<()
 pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Result<Approval> {
     let Versioned { record, revision } = read(kv, id, now).await?;
     check_approval(&record, id, by)?;
-    if record.state == ApprovalState::Approved {
+    if record.state != ApprovalState::Waiting {
         return Ok(record);
     }
-    let approved = Approval { approved_by: Some(by.to_owned()), state: ApprovalState::Approved, ..record };
+    let state = if record.is_refiled() { ApprovalState::InUse } else { ApprovalState::Approved };
+    let approved = Approval { approved_by: Some(by.to_owned()), state, ..record };
     if !records::compare_and_set(kv, &key(id), Some(revision), &approved, Vec::new()).await? {
         return Err(contended());
     }

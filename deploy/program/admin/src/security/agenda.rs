@@ -140,9 +140,20 @@ pub struct Agenda {
     pub account: Option<String>,
     /// End of the other steps.
     pub until_ms: UnixMs,
+    /// True if a node has filed it in place of a revoked treasurer's. Its approval alone puts it in use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_refiled: bool,
 }
 
 impl Agenda {
+    /// Returns the limits within which it lets the treasury follow.
+    pub fn follow_limits(&self) -> Option<PayLimits> {
+        self.steps.iter().find_map(|step| match step {
+            AgendaStep::Follow(limits) => Some(*limits),
+            _ => None,
+        })
+    }
+
     /// Returns the part that lets a follower run; `None` if there is none.
     pub fn only_follow(mut self) -> Option<Agenda> {
         self.steps.retain(|step| matches!(step, AgendaStep::Follow(_)));

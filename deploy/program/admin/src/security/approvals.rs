@@ -36,10 +36,25 @@ pub async fn list(connected: &Connected) -> Result<BTreeMap<String, Approval>> {
 /// Returns true if an agenda of any treasurer lets the treasury follow this build. A cluster with one treasurer
 /// stores no agendas.
 pub async fn is_followed(connected: &Connected, build: BuildId) -> Result<bool> {
-    let requests = list(connected).await?.into_values();
-    let in_use = requests.filter(|request| request.state == ApprovalState::InUse);
-    let mut followers = in_use.filter_map(|request| request.agenda?.only_follow());
-    Ok(followers.any(|agenda| agenda.build == build))
+    let requests = list(connected).await?;
+    Ok(requests.values().filter_map(Approval::following).any(|agenda| agenda.build == build))
+}
+
+/// Returns, for each event that would no longer be followed without this person, the request with the highest ceiling.
+pub fn resting_on<'r>(
+    requests: &'r BTreeMap<String, Approval>,
+    person: &str,
+) -> Vec<(&'r str, &'r Approval)> {
+    let mut highest = BTreeMap::new();
+    for (id, request) in requests {
+        let Some(agenda) = request.following() else { continue };
+        // Of equal ceilings, one that stays wins.
+        let rank = (agenda.follow_limits().map(|limits| limits.ceiling), !request.involves(person));
+        if highest.get(&agenda.build).is_none_or(|(best, _)| *best < rank) {
+            highest.insert(agenda.build, (rank, (id.as_str(), request)));
+        }
+    }
+    highest.into_values().map(|(_, found)| found).filter(|(_, request)| request.involves(person)).collect()
 }
 
 /// Returns the only request whose id begins with these digits.

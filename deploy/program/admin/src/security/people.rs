@@ -185,6 +185,21 @@ impl Approval {
         }
     }
 
+    /// Returns true if this person has asked for it, or approved it.
+    pub fn involves(&self, person: &str) -> bool {
+        self.asked_by == person || self.approved_by.as_deref() == Some(person)
+    }
+
+    /// Returns its agenda if the treasury may follow under it now.
+    pub fn following(&self) -> Option<&Agenda> {
+        let agenda = self.agenda.as_deref().filter(|agenda| agenda.follow_limits().is_some());
+        agenda.filter(|_| self.state == ApprovalState::InUse)
+    }
+
+    pub fn is_refiled(&self) -> bool {
+        self.agenda.as_ref().is_some_and(|agenda| agenda.is_refiled)
+    }
+
     pub fn is_overtaken(&self) -> bool {
         self.details.as_ref().is_some_and(|details| details.is_overtaken)
     }

@@ -14,9 +14,10 @@ use admin::backup::treasury_link;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::security::approvals::{DeclineRequest, find, list};
+use admin::security::approvals::{DeclineRequest, find, list, resting_on};
 use admin::security::invitations::{Invitation, InviteRequest, new_code};
 use admin::security::people::{Approval, ApprovalState, Person, PersonRequest, check_not_treasury};
+use admin::text::event_title;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::Method;
@@ -236,6 +237,9 @@ async fn people(connected: &Connected) -> Result<BTreeMap<String, Person>> {
 }
 
 async fn put(connected: &Connected, request: PersonRequest, dry_run: bool, format: Format) -> Result<()> {
+    if request.days == 0 {
+        warn_of_stopped_events(connected, &request.name).await?;
+    }
     if dry_run {
         return try_put(connected, &request, format).await;
     }
@@ -243,6 +247,9 @@ async fn put(connected: &Connected, request: PersonRequest, dry_run: bool, forma
     let person: Person =
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao person list`"))?;
     let PersonRequest { name, days, .. } = request;
+    if days == 0 {
+        name_refiled_requests(connected).await;
+    }
     print(format, &person, |person| match days {
         0 => format!(
             "{name}'s token expires within a second; revoke their certificate too, with `hongbao tls revoke`, which also \
@@ -252,6 +259,32 @@ async fn put(connected: &Connected, request: PersonRequest, dry_run: bool, forma
             format!("{name} has the role {} for {days} days; this takes effect within a second", person.role)
         }
     })
+}
+
+/// Names the events whose winners the treasury pays on this person's word.
+async fn warn_of_stopped_events(connected: &Connected, name: &str) -> Result<()> {
+    for (_, request) in resting_on(&list(connected).await?, name) {
+        let event = request.details.as_ref().and_then(|details| details.event.as_ref());
+        let title = event.map_or("that is running".to_owned(), |event| event_title(&event.id, &event.name));
+        eprintln!(
+            "hongbao: warning: without {name}, the treasury pays no further winner of event {} until another \
+             treasurer approves that",
+            printable(&title)
+        );
+    }
+    Ok(())
+}
+
+/// Names the requests that revocations have filed. They are listed anyway, so a failure is not reported.
+async fn name_refiled_requests(connected: &Connected) {
+    for (id, request) in list(connected).await.unwrap_or_default() {
+        if request.is_refiled() && request.state == ApprovalState::Waiting {
+            eprintln!(
+                "hongbao: to go on paying, a treasurer other than {} runs `hongbao approve {id}`",
+                request.asked_by
+            );
+        }
+    }
 }
 
 /// Makes the nodes' checks of a request, for a dry run.
@@ -356,6 +389,7 @@ pub(super) async fn approve(
         let deed = shown_deed(approved);
         let next = match (&approved.invited, &approved.agenda) {
             (Some(person), _) => format!("{} can sign in within a second", person.name),
+            _ if approved.is_refiled() => "the treasury goes on paying within two minutes".to_owned(),
             (_, Some(_)) => format!("{asked_by} can take these steps, beginning within a day of the request"),
             _ => {
                 format!("{asked_by} can do this once, by repeating the command within an hour of the request")

@@ -6,7 +6,12 @@
 use std::future::ready;
 
 use access::records::{self, Update, Versioned};
+use admin::config::TREASURY;
 use admin::error::{OpError, Result};
+use admin::security::agenda::Agenda;
+use admin::security::approvals::resting_on;
+use admin::security::details::{Details, StepKind};
+use admin::security::journal;
 use admin::security::people::{Approval, ApprovalState};
 use kvsvr::api::{ControlOp, Kv};
 use payment::payout::mandate::{Grant, Mandate, mandate_key};
@@ -15,7 +20,10 @@ use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::UnixMs;
 
-use super::{ATTEMPTS_MAX, Deed, Permit, RequestContext, all, contended, key, newest, request, store};
+use super::{
+    ATTEMPTS_MAX, Deed, DeedEnd, Permit, RequestContext, all, ask_once, contended, key, list, newest,
+    request, store,
+};
 
 /// Approves `deed` as a step of the agenda `id`, which must cover it. `None` if the agenda has ended meanwhile, or
 /// if this is its switch and that was begun at another version.
@@ -55,16 +63,56 @@ pub(crate) fn surviving_follow(key: &str, value: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Ends the agendas that a person has asked for or approved, and her followers. They would outlast a stolen token by weeks.
-pub(crate) async fn end_those_of(kv: &dyn Kv, person: &str) -> Result<()> {
+pub(crate) async fn end_those_of(kv: &dyn Kv, person: &str, now: UnixMs) -> Result<()> {
+    let requests = list(kv, now).await?;
+    for (id, request) in resting_on(&requests, person) {
+        refile(kv, (id, request), person, now).await?;
+    }
     for (id, Versioned { record, .. }) in all(kv).await? {
-        let has_part = record.asked_by == person || record.approved_by.as_deref() == Some(person);
-        if record.agenda.is_some() && has_part {
+        if record.agenda.is_some() && record.involves(person) {
             cancel(kv, &id).await?;
         }
     }
     for event in records::events(kv).await? {
         end_follower_of(kv, event.record.build, person).await?;
     }
+    Ok(())
+}
+
+/// Asks that the treasury goes on following, in the name of the treasurer who remains of the two that had agreed to it.
+async fn refile(kv: &dyn Kv, (id, ending): (&str, &Approval), revoked: &str, now: UnixMs) -> Result<()> {
+    let Some(agenda) = ending.following().cloned().and_then(Agenda::only_follow) else { return Ok(()) };
+    let remaining =
+        [Some(&ending.asked_by), ending.approved_by.as_ref()].into_iter().flatten().find(|it| *it != revoked);
+    let event = records::event_of(kv, agenda.build).await?.map(|event| event.record);
+    let (Some(asker), Some(event), Some(limits)) = (remaining, event, agenda.follow_limits()) else {
+        return Ok(());
+    };
+    let sentence = format!(
+        "let the treasury go on paying the winners of event {} now that {revoked} is revoked, up to {} yuan in all, \
+         through {}, as request {id} allowed",
+        event.event,
+        limits.ceiling,
+        agenda.account.as_deref().unwrap_or_default()
+    );
+    let details = ending.details.as_deref().map(|shown| {
+        let steps = shown.steps.iter().filter(|step| step.kind == StepKind::Follow).cloned().collect();
+        Box::new(Details { event: shown.event.clone(), ..Details::new(steps) })
+    });
+    let context = RequestContext {
+        reason: format!("{revoked} was revoked"),
+        details,
+        agenda: Some(Box::new(Agenda {
+            certified: TREASURY.to_owned(),
+            taken: Vec::new(),
+            is_refiled: true,
+            ..agenda
+        })),
+        invited: None,
+    };
+    let deed = Deed { sentence, figures: None, end: DeedEnd::Steps };
+    let refiled = ask_once(kv, asker, &deed, &context, now).await?;
+    journal::note([format!("winners of event {} wait until request {refiled} is approved", event.event)]);
     Ok(())
 }
 
@@ -87,8 +135,11 @@ async fn end_follower_of(kv: &dyn Kv, build: BuildId, person: &str) -> Result<()
 async fn cancel(kv: &dyn Kv, id: &str) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         let seen = records::get::<Approval>(kv, &key(id)).await?;
-        let usable =
-            seen.filter(|seen| matches!(seen.record.state, ApprovalState::Approved | ApprovalState::InUse));
+        let usable = seen.filter(|seen| match seen.record.state {
+            ApprovalState::Approved | ApprovalState::InUse => true,
+            ApprovalState::Waiting => seen.record.is_refiled(),
+            _ => false,
+        });
         let Some(Versioned { record, revision }) = usable else { return Ok(()) };
         if end(kv, id, revision, &Approval { state: ApprovalState::Spent, ..record }).await? {
             return Ok(());

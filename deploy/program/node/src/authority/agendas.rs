@@ -264,6 +264,7 @@ impl Judge<'_> {
             switch: switch.as_ref().map(|switch| switch.sentence.clone()),
             switched_at: None,
             taken: Vec::new(),
+            is_refiled: false,
             account,
             until_ms: last_open(first, &manifest, event.as_ref(), self.now).plus(LASTS_FOR),
             steps,

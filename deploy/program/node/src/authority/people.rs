@@ -104,7 +104,7 @@ pub(crate) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
     let before = seen.map_or_else(|| "unknown".to_owned(), |seen| seen.record.role.to_string());
     journal::note([format!("{name}: {before} -> {}, for {days} days", person.role)]);
     if *days == 0 {
-        Box::pin(agendas::end_those_of(kv, name)).await?;
+        Box::pin(agendas::end_those_of(kv, name, now)).await?;
     }
     Ok(person)
 }

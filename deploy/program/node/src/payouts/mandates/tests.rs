@@ -196,7 +196,7 @@ async fn revoking_a_person_ends_the_follower_that_she_has_asked_for() {
     let event = EventRecord { build: BUILD, ..crate::event::steer::tests::event(EventState::Open, None) };
     mandates.kv.put(EVENT_KEY.as_bytes(), &encode(&event)).await.expect("written");
     for (revoked, left) in [("bob", vec![Scope::Release]), ("ada", vec![])] {
-        crate::approvals::agendas::end_those_of(&*mandates.kv, revoked).await.expect("ended");
+        crate::approvals::agendas::end_those_of(&*mandates.kv, revoked, NOW).await.expect("ended");
         let mandate = mandate::read(&*mandates.kv, BUILD).await.expect("read").expect("a mandate");
         assert_eq!(granted(&mandate, TREASURY, NOW), left);
     }

@@ -115,6 +115,37 @@ async fn the_treasury_follows_under_a_treasurers_agenda() {
     assert_eq!(office.last_approver().await.as_deref(), Some("bob"));
 }
 
+/// Revokes a treasurer, and returns the ids of the requests that wait in place of hers.
+async fn revoke(office: &Office, name: &str) -> Vec<String> {
+    people::put(&*office.kv, &PersonRequest { days: 0, ..treasurer(name) }, NOW).await.expect("revoked");
+    let requests = approvals::list(&*office.kv, NOW).await.expect("read").into_iter();
+    requests.filter(|(_, request)| request.state == ApprovalState::Waiting).map(|(id, _)| id).collect()
+}
+
+#[tokio::test]
+async fn after_a_revocation_one_further_treasurer_lets_the_treasury_go_on() {
+    for (revoked, remaining) in [("ada", "bob"), ("bob", "ada")] {
+        let (office, _) = Office::followed().await;
+        office.send_as_treasury(PAYOUTS, &office.follower(500)).await.expect("covered");
+        let refiled = revoke(&office, revoked).await;
+        assert_eq!(revoke(&office, revoked).await, refiled, "a repeat files nothing more");
+        let [id] = &refiled[..] else { panic!("{refiled:?}") };
+        check_beyond_treasury(office.send_as_treasury(PAYOUTS, &office.follower(500)).await);
+        approvals::approve(&*office.kv, id, remaining, NOW).await.expect_err("one treasurer alone");
+
+        approvals::approve(&*office.kv, id, "cy", NOW).await.expect("approved");
+        check_beyond_treasury(office.send_as_treasury(PAYOUTS, &office.follower(501)).await);
+        office.send_as_treasury(PAYOUTS, &office.follower(500)).await.expect("covered");
+    }
+}
+
+#[tokio::test]
+async fn no_request_waits_in_the_name_of_a_revoked_treasurer() {
+    let (office, _) = Office::followed().await;
+    assert_eq!(revoke(&office, "bob").await.len(), 1);
+    assert_eq!(revoke(&office, "ada").await.len(), 0);
+}
+
 #[tokio::test]
 async fn the_treasury_takes_over_from_a_terminal_under_the_same_grant() {
     let (office, _) = Office::followed().await;
