@@ -11,10 +11,12 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use world::UnixMs;
 
+use crate::campaign::TaxRate;
 use crate::digest::Digest;
 pub use crate::edition::{AmendmentId, Edition};
 use crate::id::{BatchId, FileNo, KeyId, SlotNo};
 use crate::money::Fen;
+use crate::term::TermName;
 
 /// Maximum number of amendments of one event, including those that were taken back.
 pub const AMENDMENTS_MAX: usize = 64;
@@ -200,6 +202,12 @@ pub struct Changes {
 impl Changes {
     pub fn is_empty(&self) -> bool {
         *self == Changes::default()
+    }
+
+    /// Returns the rates of the tax before and after, if they differ.
+    pub fn tax_rates(&self) -> Option<[Option<TaxRate>; 2]> {
+        let change = self.terms.iter().find(|term| TermName::parse(&term.what) == Some(TermName::Tax))?;
+        Some([&change.before, &change.after].map(|term| term.as_ref()?.text.parse().ok()))
     }
 }
 

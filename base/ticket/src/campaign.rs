@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::str::FromStr;
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
@@ -318,6 +319,18 @@ impl TryFrom<u32> for TaxRate {
         (basis_points < BASIS_POINTS)
             .then_some(TaxRate(basis_points))
             .ok_or("a tax rate is 100 percent or more")
+    }
+}
+
+/// Reads a percentage, with or without its sign.
+impl FromStr for TaxRate {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<TaxRate, &'static str> {
+        // Percent are written as yuan are, with at most two decimals.
+        let hundredths =
+            Fen::parse_yuan(text.trim_end_matches('%')).map_err(|_| "write a percentage like 20")?;
+        TaxRate::try_from(u32::try_from(hundredths.get()).unwrap_or(u32::MAX))
     }
 }
 

@@ -5,6 +5,8 @@
 //!
 //! Not here: the winners' names and identity numbers, which hongbao does not store.
 
+mod rates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
@@ -20,11 +22,11 @@ use payment::row::RowState;
 use serde::Serialize;
 use sheet::table::{Cell, Column, FileKind, Layout};
 use sheet::words::narrow;
-use ticket::campaign::TaxRate;
 use ticket::money::Fen;
 use ticket::user::Login;
 use world::UnixMs;
 
+pub use self::rates::Rates;
 use crate::error::{FinanceError, Result, damaged};
 use crate::headers;
 use crate::source::Source;
@@ -89,6 +91,21 @@ pub struct Exported {
     pub is_cut_by_restore: bool,
 }
 
+/// Returns the rates that the plan and its amendments have set.
+pub async fn rates(source: &Source) -> Result<Rates> {
+    let applied = payment::events::event_of(&*source.kv, source.manifest.build)
+        .await?
+        .map(|event| event.steering.amendments)
+        .unwrap_or_default();
+    let changes = source.manifest.amendments.iter().filter_map(|amendment| {
+        let [replaced, _] = amendment.changes.tax_rates()?;
+        let record = applied.iter().find(|record| record.id == amendment.id);
+        let at = source.local(record.map_or(amendment.made_ms, |record| record.at_ms))?;
+        Some((Month(at.date().first_of_month()), replaced))
+    });
+    Ok(Rates::of(source.manifest.tax_rate(), changes))
+}
+
 /// Returns the months in which winners were paid, or payments came back.
 pub async fn months(source: &Source) -> Result<BTreeSet<Month>> {
     let by_hand = source.cash.get(PAID_BY_HAND).and_then(|entry| source.local(entry.booked_ms));
@@ -107,7 +124,7 @@ pub async fn export(
     out: &Path,
     kind: FileKind,
     month: Month,
-    rate: TaxRate,
+    rates: &Rates,
 ) -> Result<Exported> {
     // It fails for a build that was never activated.
     source.winners().await?;
@@ -125,14 +142,14 @@ pub async fn export(
             Cell::Text(&source.name),
         ])?)
     };
-    let sums = list(source, month, rate, write).await?;
+    let sums = list(source, month, rates, write).await?;
     file.publish()?;
     Ok(Exported { file: out.display().to_string(), ..sums })
 }
 
 /// Returns the sums of a month's file, without writing it.
-pub async fn sums(source: &Source, month: Month, rate: TaxRate) -> Result<Exported> {
-    list(source, month, rate, |_, _| Ok(())).await
+pub async fn sums(source: &Source, month: Month, rates: &Rates) -> Result<Exported> {
+    list(source, month, rates, |_, _| Ok(())).await
 }
 
 /// Returns one payment for each winner whom finance has paid by hand, at the time at which it booked that.
@@ -158,7 +175,7 @@ fn overflow() -> FinanceError {
 async fn list(
     source: &Source,
     month: Month,
-    rate: TaxRate,
+    rates: &Rates,
     mut visit: impl FnMut(&Login, Line) -> Result<()>,
 ) -> Result<Exported> {
     let build = source.manifest.build;
@@ -167,7 +184,7 @@ async fn list(
     let lost_months = restored.map(|restored| month_of(restored.saved_ms)..=month_of(restored.restored_ms));
     let mut sums = Exported {
         month: month.to_string(),
-        rate: rate.to_string(),
+        rate: rates.of_month(month).map(|rate| rate.to_string()).unwrap_or_default(),
         is_month_over: month_of(source.now) > Some(month),
         is_cut_by_restore: lost_months
             .is_some_and(|lost| lost.start() != lost.end() && lost.contains(&Some(month))),
@@ -177,13 +194,13 @@ async fn list(
     while let Some(page) = purses.next_page().await? {
         for purse in page {
             sums.add_others(&purse, month, &month_of).ok_or_else(overflow)?;
-            for line in sums.add(&purse.movements(), month, &month_of, rate).ok_or_else(overflow)? {
+            for line in sums.add(&purse.movements(), month, &month_of, rates).ok_or_else(overflow)? {
                 visit(&purse.release.login, line)?;
             }
         }
     }
     for (user, payment) in paid_by_hand(source).await? {
-        for line in sums.add(&[payment], month, &month_of, rate).ok_or_else(overflow)? {
+        for line in sums.add(&[payment], month, &month_of, rates).ok_or_else(overflow)? {
             visit(&user, line)?;
         }
     }
@@ -214,7 +231,7 @@ fn kept<'a>(
 }
 
 /// Returns the lines of one month. A month's tax is rounded once, also after a part of it has come back.
-fn lines(movements: &[Movement], month: Month, month_of: MonthOf<'_>, rate: TaxRate) -> Option<Vec<Line>> {
+fn lines(movements: &[Movement], month: Month, month_of: MonthOf<'_>, rates: &Rates) -> Option<Vec<Line>> {
     let before = kept(movements.iter().filter(|movement| month_of(movement.at) < Some(month)), month_of)?;
     let after = kept(movements.iter().filter(|movement| month_of(movement.at) <= Some(month)), month_of)?;
     let rise = |from: Fen, to: Fen| to.get().checked_signed_diff(from.get());
@@ -222,7 +239,8 @@ fn lines(movements: &[Movement], month: Month, month_of: MonthOf<'_>, rate: TaxR
     for (month, is) in after {
         let was = before.get(&month).copied().unwrap_or_default();
         if was != is {
-            lines.push(Line { month, net: rise(was, is)?, tax: rise(rate.tax_on(was)?, rate.tax_on(is)?)? });
+            let tax_on = |net| rates.of_month(month).map_or(Some(Fen::ZERO), |rate| rate.tax_on(net));
+            lines.push(Line { month, net: rise(was, is)?, tax: rise(tax_on(was)?, tax_on(is)?)? });
         }
     }
     Some(lines)
@@ -250,9 +268,9 @@ impl Exported {
         movements: &[Movement],
         month: Month,
         month_of: MonthOf<'_>,
-        rate: TaxRate,
+        rates: &Rates,
     ) -> Option<Vec<Line>> {
-        let lines = lines(movements, month, month_of, rate)?;
+        let lines = lines(movements, month, month_of, rates)?;
         for line in &lines {
             self.net_fen = self.net_fen.checked_add(line.net)?;
             self.gross_fen = self.gross_fen.checked_add(line.net.checked_add(line.tax)?)?;
@@ -292,8 +310,12 @@ mod tests {
             returns: returns.map(UnixMs),
         };
         let movements: Vec<Movement> = movements.iter().map(movement).collect();
-        let rate = TaxRate::try_from(2_000_u32).expect("a rate");
-        let lines = lines(&movements, month_of(UnixMs(month)).expect("a month"), &month_of, rate);
+        // The rate is 20 % until May, and 50 % from June on.
+        let rates = Rates::of(
+            "50".parse().ok(),
+            month_of(UnixMs(6)).map(|june| (june, "20".parse().ok())).into_iter(),
+        );
+        let lines = lines(&movements, month_of(UnixMs(month)).expect("a month"), &month_of, &rates);
         lines.expect("small sums").iter().map(|line| (line.month.to_string(), line.net, line.tax)).collect()
     }
 
@@ -311,6 +333,13 @@ mod tests {
             lines_of(2, &paid_again),
             [("2027-01".to_owned(), -80, -20), ("2027-02".to_owned(), 80, 20)]
         );
+    }
+
+    #[test]
+    fn a_return_takes_back_the_tax_at_the_rate_of_its_payment() {
+        let paid_again = [(5, 80, None), (6, 80, Some(5)), (6, 80, None)];
+        let expected = [("2027-05".to_owned(), -80, -20), ("2027-06".to_owned(), 80, 80)];
+        assert_eq!(lines_of(6, &paid_again), expected);
     }
 
     #[test]

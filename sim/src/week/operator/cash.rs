@@ -145,14 +145,14 @@ impl Operator {
 
     /// Files the tax of the months that are over. Before a deletion, it files the current one too.
     pub(super) async fn file_tax(&self, number: usize, is_last: bool) -> Result<()> {
-        let rate = TaxRate::try_from(TAX_HUNDREDTHS_OF_PERCENT).expect("a rate");
+        let rates = &tax::Rates::fixed(TaxRate::try_from(TAX_HUNDREDTHS_OF_PERCENT).expect("a rate"));
         let filed: Vec<String> = self.seen(number).cash.tax_returns.keys().cloned().collect();
         let export = async |source: &Source| {
             let mut months = tax::months(source).await.map_err(unread)?;
             months.extend(filed.iter().map(|month| month.parse::<tax::Month>().expect("a month")));
             let mut exported = Vec::new();
             for month in months {
-                exported.push(tax::sums(source, month, rate).await.map_err(unread)?);
+                exported.push(tax::sums(source, month, rates).await.map_err(unread)?);
             }
             Ok(exported)
         };

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
-use finance::tax::{self, Exported, Month};
+use finance::tax::{self, Exported, Month, Rates};
 use sheet::table::FileKind;
 use shell::output::{Format, print};
 use ticket::campaign::TaxRate;
-use ticket::money::{Fen, yuan};
+use ticket::money::yuan;
 use world::text::grouped;
 
 use super::source::Origin;
@@ -24,27 +24,25 @@ pub struct TaxArgs {
     /// File to write or replace; its extension selects the format: .xlsx, .csv or .jsonl
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Rate of the tax [default: tax_percent of the script]
-    #[arg(long, value_name = "PERCENT", value_parser = rate)]
+    /// Rate of the tax [default: the tax_percent that was in force at the end of the month]
+    #[arg(long, value_name = "PERCENT")]
     tax_percent: Option<TaxRate>,
-}
-
-fn rate(text: &str) -> Result<TaxRate, &'static str> {
-    // Percent are written as yuan are, with at most two decimals.
-    let hundredths = Fen::parse_yuan(text.trim_end_matches('%')).map_err(|_| "write a percentage like 20")?;
-    TaxRate::try_from(u32::try_from(hundredths.get()).unwrap_or(u32::MAX))
 }
 
 pub(super) async fn run(TaxArgs { origin, month, out, tax_percent }: TaxArgs, format: Format) -> Result<()> {
     let kind = FileKind::of(&out).map_err(failure)?;
     let source = origin.open().await?;
-    let rate = tax_percent.or(source.manifest.tax_rate());
-    let rate = rate
+    let rates = match tax_percent {
+        Some(rate) => Rates::fixed(rate),
+        None => tax::rates(&source).await.map_err(failure)?,
+    };
+    let rate = rates
+        .of_month(month)
         .context(ErrorKind::Invalid, "the event's script sets no tax_percent: add --tax-percent, like 20")?;
     if origin.dry_run {
         return try_export(&source, &out, &format!("the tax list for {month}"), format).await;
     }
-    let exported = tax::export(&source, &out, kind, month, rate).await.map_err(failure)?;
+    let exported = tax::export(&source, &out, kind, month, &rates).await.map_err(failure)?;
     for warning in warnings(&exported, !source.has_backend && source.cash.paid_by_hand().is_none()) {
         eprintln!("hongbao: warning: {warning}");
     }

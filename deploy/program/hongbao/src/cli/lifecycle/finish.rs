@@ -235,11 +235,15 @@ pub(crate) async fn export(
     let file = out.join(LEDGER);
     write_ledger(&source, build, &file, LedgerKind::of(&file).map_err(failure)?, false).await?;
     let mut taxes = Vec::new();
-    let Some(rate) = source.manifest.tax_rate() else { return Ok(taxes) };
-    for month in tax::months(&source).await.map_err(failure)? {
+    let rates = tax::rates(&source).await.map_err(failure)?;
+    if rates.is_empty() {
+        return Ok(taxes);
+    }
+    let months = tax::months(&source).await.map_err(failure)?.into_iter();
+    for month in months.filter(|month| rates.of_month(*month).is_some()) {
         let file = out.join(format!("tax-{month}.xlsx"));
         let kind = FileKind::of(&file).map_err(failure)?;
-        taxes.push(tax::export(&source, &file, kind, month, rate).await.map_err(failure)?);
+        taxes.push(tax::export(&source, &file, kind, month, &rates).await.map_err(failure)?);
     }
     Ok(taxes)
 }

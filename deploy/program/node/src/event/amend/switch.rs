@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::text::local_time;
+use admin::text::{local_time, month_began};
 use ticket::amendment::AMENDMENTS_MAX;
 use ticket::control::{ClaimPlace, EventRecord, SlotWindow};
 use ticket::digest::Digest;
@@ -85,6 +85,11 @@ pub fn undone(
 ) -> Result<EventRecord> {
     let newest =
         record.steering.amendments.last().context(ErrorKind::Refused, "the event has no amendment")?;
+    let changes_tax = amended.amendment().is_some_and(|amendment| amendment.changes.tax_rates().is_some());
+    if changes_tax && month_began(now, &record.timezone).is_some_and(|began| newest.at_ms < began) {
+        let message = "the amendment has set the tax of a month that is over, and may be filed: amend the rate again instead";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
     let hint = "it is too late to take the amendment back; amend the later slots again instead";
     let mut next = switched(record, (amended, earlier), &newest.former_slots, now, hint)?;
     next.manifest = newest.base;

@@ -58,6 +58,22 @@ fn unchanged_slots_keep_their_times_and_taking_back_restores_the_others() {
 }
 
 #[test]
+fn a_change_of_the_tax_can_be_taken_back_only_in_its_own_month() {
+    const FEBRUARY_MS: u64 = 40 * 86_400_000;
+    let mut amended = manifest(&[(0, "s", 5_000), (1, "t", 6_000)], json!([]), true);
+    let record = event(EventState::Open, None);
+    let next = apply(&original(), &amended, &record, 150).expect("no slot changes");
+    undone(&next, &original(), &amended, UnixMs(FEBRUARY_MS)).expect("it changes no tax");
+
+    let tax = json!({ "sponsor_id": null, "what": "tax", "before": { "text": "12.5%" }, "after": null });
+    let changes = &mut amended.amendments[0].changes;
+    changes.terms.push(from_value(tax).expect("a change"));
+    assert_eq!(changes.tax_rates(), Some([1_250_u32.try_into().ok(), None]));
+    undone(&next, &original(), &amended, UnixMs(160)).expect("in its month");
+    undone(&next, &original(), &amended, UnixMs(FEBRUARY_MS)).expect_err("January may be filed");
+}
+
+#[test]
 fn a_slot_that_has_begun_is_past_or_overlaps_is_refused() {
     let record = event(EventState::Open, None);
     for (second, now, expected) in [
