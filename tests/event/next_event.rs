@@ -122,6 +122,29 @@ fn what_a_bank_has_refused_can_go_to_a_wallet_and_a_restore_forgets_the_payments
 }
 
 #[test]
+fn a_banks_late_payment_is_booked_while_a_wallet_pays_and_is_not_paid_again() {
+    let mut desk = Desk::at(DevCluster::up());
+    let with_wallet = desk.cluster_file();
+    desk.cluster.reconfigure(&with_wallet, &by_file(&with_wallet));
+    desk.types(LAUNCH).expect(0);
+    let won = desk.win(1);
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+    desk.types("payout export --build build --out one.xlsx --yes").expect(0);
+    desk.answer("one.xlsx", "refused");
+    desk.types("payout import result.xlsx --build build --yes").expect(0);
+    desk.types("payout hold 1 --build build --reason late --yes").expect(0);
+    desk.cluster.reconfigure(&desk.cluster_file(), &with_wallet);
+    desk.types("payout reroute --build build --yes").expect(0);
+
+    desk.answer("one.xlsx", "paid");
+    desk.types("payout import result.xlsx --correct --build build --yes").expect(0);
+    desk.types("payout unhold 1 --build build --reason paid --yes").expect(0);
+    desk.types(FINISH).says(0, &["has paid all"]);
+    assert_eq!(desk.payouts("build", "paid_fen"), won);
+    assert!(desk.cluster.balances().is_empty());
+}
+
+#[test]
 fn what_a_wallet_has_not_paid_goes_by_file_once_the_wallet_is_gone() {
     let mut desk = Desk::at(DevCluster::up());
     desk.types(LAUNCH).expect(0);

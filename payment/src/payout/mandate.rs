@@ -32,6 +32,8 @@ pub enum Scope {
     Export,
     /// Concluding orders from a file.
     Import,
+    /// Booking refused orders as paid after all. No grant stores it: it is what `Import` allows while payers may send.
+    LatePayment,
     Lapse,
     /// Replacing orders that the back end does not take by smaller ones.
     Close,

@@ -74,6 +74,11 @@ impl<'a> PayoutSession<'a> {
         let relies_on_deadline = match step {
             PayoutStep::Finish { .. } | PayoutStep::Reduce { .. } => false,
             PayoutStep::Lapse(_) => true,
+            PayoutStep::Correct { returned, .. }
+                if returned.count == 0 && self.purses.now() < self.purses.terms().deadline_ms =>
+            {
+                false
+            }
             _ => self.purses.terms().backend != Backend::File,
         };
         let mandate = payout::request(self.connected, self.build.manifest.build, step, self.reason).await?;

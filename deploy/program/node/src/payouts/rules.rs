@@ -108,8 +108,15 @@ impl Case<'_> {
                      bank may pay a second time"
                 ))
             }
-            PayoutStep::Import { file, paid, refused } => self.import(*file, *paid, *refused, ""),
+            PayoutStep::Import { file, paid, refused } => {
+                self.check_no_payer_sends("be imported")?;
+                self.import(*file, *paid, *refused, "")
+            }
             PayoutStep::Correct { file, paid, refused, returned, paid_after_all } => {
+                // A late payment only lowers what is owed, and payers would otherwise pay it again.
+                if returned.count > 0 || self.mandate()?.terms().backend == Backend::File {
+                    self.check_no_payer_sends("be imported")?;
+                }
                 let [returned, paid_after_all] = [*returned, *paid_after_all].map(payments);
                 let corrections = format!(
                     "; this changes earlier results: {returned} came back and are owed again, and \
@@ -245,7 +252,6 @@ impl Case<'_> {
     }
 
     fn import(&self, file: Digest, paid: Tally, refused: Tally, more: &str) -> Result<Option<Change>> {
-        self.check_no_payer_sends("be imported")?;
         let [paid, refused] = [paid, refused].map(payments);
         let what =
             format!("book {paid} as paid and {refused} as refused, from the file with digest {file}{more}");
@@ -449,7 +455,12 @@ fn serves(grant: &Grant, certified: &str) -> bool {
 pub(crate) fn granted(mandate: &Mandate, certified: &str, now: UnixMs) -> Vec<Scope> {
     let own = mandate.grants.iter().filter(|grant| serves(grant, certified) && now < grant.until_ms);
     let is_paused = |scope: &Scope| *scope == Scope::Export && mandate.paused.is_some();
-    let mut scopes: Vec<Scope> = own.map(|grant| grant.scope).filter(|scope| !is_paused(scope)).collect();
+    let payers_may_send = mandate.terms().backend != Backend::File && now < mandate.terms().deadline_ms;
+    let scope_of = |grant: &Grant| match grant.scope {
+        Scope::Import if payers_may_send => Scope::LatePayment,
+        scope => scope,
+    };
+    let mut scopes: Vec<Scope> = own.map(scope_of).filter(|scope| !is_paused(scope)).collect();
     if scopes.contains(&Scope::CatchUp) {
         scopes.push(Scope::Release);
     }

@@ -10,14 +10,14 @@
 //!   request            opener    needs none
 //!   lapse                        lapse
 //!   reduce                       close
-//!   correct                      import
+//!   correct                      import; while payers may send, only to paid
 //!   recover                      catch-up
 //!   review             control
 //! ```
 //! Invariant: no node can release money, make an order for a file, close an order, correct a result, or let
 //! money lapse.
 
-use payment::payout::command::PurseCommand;
+use payment::payout::command::{Conclusion, PurseCommand};
 use payment::payout::mandate::Scope;
 use ticket::id::BuildId;
 use world::subject::NodeRole::{Control, Opener, Payer};
@@ -55,6 +55,11 @@ fn row(command: &PurseCommand) -> (&'static str, &'static [NodeRole], Treasurers
         PurseCommand::Lapse { .. } => ("let money lapse", &[], Granted(&[Scope::Lapse], "payout lapse")),
         PurseCommand::Recover(_) => ("recover orders", &[], Granted(&[Scope::CatchUp], "money catch-up")),
         PurseCommand::Reduce { .. } => ("close an order", &[], Granted(&[Scope::Close], "payout close")),
+        PurseCommand::Correct { conclusion: Conclusion::Paid(_), .. } => (
+            "correct a result",
+            &[],
+            Granted(&[Scope::Import, Scope::LatePayment], "payout import --correct"),
+        ),
         PurseCommand::Correct { .. } => {
             ("correct a result", &[], Granted(&[Scope::Import], "payout import --correct"))
         }

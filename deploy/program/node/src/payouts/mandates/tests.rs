@@ -116,6 +116,21 @@ async fn treasurers_pay_or_lapse_nothing_while_a_payer_may_still_send_it() {
 }
 
 #[tokio::test]
+async fn only_a_late_payment_is_imported_while_payers_may_send() {
+    let mandates = begun(Backend::Wallet).await;
+    let correct = |returned| PayoutStep::Correct {
+        file: Digest::of(b"later"),
+        paid: SOME,
+        refused: returned,
+        returned,
+        paid_after_all: SOME,
+    };
+    take(&mandates, correct(SOME), NOW).await.expect_err("it has a return");
+    let mandate = take(&mandates, correct(Tally::default()), NOW).await.expect("granted");
+    assert_eq!(granted(&mandate, "ada", NOW), [Scope::Release, Scope::LatePayment]);
+}
+
+#[tokio::test]
 async fn a_pause_stops_exports_also_under_an_earlier_grant_and_lets_results_be_imported() {
     let mandates = begun(Backend::File).await;
     take(&mandates, PayoutStep::Export(SOME), NOW).await.expect("granted");

@@ -73,7 +73,7 @@ impl Case<'_> {
             Scope::Lapse | Scope::Export | Scope::Import if is_rerouted => true,
             Scope::Lapse => moves_deadline,
             Scope::Export | Scope::Import => moves_deadline && known.backend != Backend::File,
-            Scope::Release | Scope::Close | Scope::CatchUp => false,
+            Scope::Release | Scope::Close | Scope::CatchUp | Scope::LatePayment => false,
         })
     }
 

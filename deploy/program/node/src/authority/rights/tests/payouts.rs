@@ -22,7 +22,7 @@ fn packet() -> PacketId {
 }
 
 /// Returns one command of each kind about a purse of [`BUILD`].
-fn commands() -> [(&'static str, PurseCommand); 10] {
+fn commands() -> [(&'static str, PurseCommand); 11] {
     let login = "ada".parse().expect("a login");
     let purse = PurseId::of(BUILD, &login);
     let id = purse.order(0);
@@ -43,6 +43,16 @@ fn commands() -> [(&'static str, PurseCommand); 10] {
                 id,
                 concluded_ms: at,
                 conclusion: Conclusion::Paid(amount),
+                at,
+                keeps_history: true,
+            },
+        ),
+        (
+            "return",
+            PurseCommand::Correct {
+                id,
+                concluded_ms: at,
+                conclusion: Conclusion::Refused(String::new()),
                 at,
                 keeps_history: true,
             },
@@ -89,7 +99,8 @@ fn each_grant_allows_a_treasurer_the_commands_of_its_scope() {
     let with = |scope| allowed(&person(Treasurer), &[(BUILD, scope)]);
     assert_eq!(with(Scope::Release), ["release", "request"]);
     assert_eq!(with(Scope::Export), ["file order", "request"]);
-    assert_eq!(with(Scope::Import), ["file order", "conclude", "correct", "request"]);
+    assert_eq!(with(Scope::Import), ["file order", "conclude", "correct", "return", "request"]);
+    assert_eq!(with(Scope::LatePayment), ["correct", "request"]);
     assert_eq!(with(Scope::Close), ["reduce", "request"]);
     assert_eq!(with(Scope::CatchUp), ["recover", "request"]);
     assert_eq!(with(Scope::Lapse), ["request", "lapse"]);
