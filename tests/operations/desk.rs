@@ -61,6 +61,13 @@ fn a_bank_pays_from_the_offices_file_and_finance_books_the_refund() {
     let ids: Vec<&str> = orders.split([',', '\n', '"']).filter(|cell| cell.starts_with("hb")).collect();
     assert_eq!(ids.len(), 2, "{orders}");
     assert!(orders.contains("62220001"), "a later upload changes no request: {orders}");
+    let first = json!({ "name": "bank/orders-1.csv" });
+    let refusal = bob.try_post(&of_event(build, "/download"), &first).expect_err("it has left");
+    assert_eq!(refusal["code"], "guard", "{refusal}");
+    let second_copy = json!({ "kind": "export_again", "build": build, "number": 1 });
+    bob.second(&ada.request(second_copy.clone(), None));
+    assert_eq!(bob.download(build, "bank/orders-1.csv"), orders.as_bytes());
+    bob.second(&ada.request(second_copy, None));
     let found = ada.post("office/user", &json!({ "user": ids[0] }));
     assert_eq!(found["found_by"], "order");
     let again = ada.try_propose(json!({ "kind": "export", "build": build, "as_csv": true }), Some(&payees));
@@ -75,6 +82,8 @@ fn a_bank_pays_from_the_offices_file_and_finance_books_the_refund() {
         &ada.request(import, Some(&ada.draft("bank", "results/回盘.csv", results("2.00").as_bytes()))),
     );
     ada.until(&finishing, "done");
+    let refusal = bob.try_post(&of_event(build, "/download"), &first).expect_err("the bank has paid it");
+    assert_eq!(refusal["reason"], "bank_file_outdated", "{refusal}");
 
     assert_eq!(ada.get(&of_event(build, ""))["remains"]["to_transfer_fen"], BUDGET_FEN - 2 * PACKET_FEN);
     for (kind, yuan) in [("take_back", "96.00"), ("transferred", "5900.00")] {

@@ -105,6 +105,7 @@ export function isWaitingFinish(/** @type {Case} */ { state, progress }) {
 const STEPS = {
   launch: ['activate'],
   finish: ['finish', 'close', 'credit', 'release', 'refund'],
+  export_again: ['export'],
   transferred: ['book_transfer'],
   take_back: ['take_deposit_back'],
   paid_by_hand: ['book_paid_by_hand'],

@@ -8,7 +8,7 @@ import { SLOW_ANSWER_WITHIN_MS, change, read } from '../../office/page/api.js';
 import { failure } from '../../office/page/failures.js';
 import { badge, button, buttonFor, callout, moment, save, table } from '../../office/page/parts.js';
 import { loadBuild, shownBuild, shownEvent } from './books.js';
-import { baseName, section, size } from './formats.js';
+import { baseName, mayInstruct, section, size } from './formats.js';
 
 /** @import { Actions, EventDetails } from '../../office/page/types.js' */
 /** @import { Download, Standing } from './types.js' */
@@ -55,12 +55,13 @@ function downloadButton({ name, bytes }, label, kind, id = `file-${name.replace(
 }
 
 /**
- * Builds the button for the newest file of orders, if there is one.
+ * Builds the button for the oldest file of orders that nobody has downloaded, or else the one that asks for a second copy.
  * @param {Standing} standing
  */
 export function ordersButton({ files }) {
-  const [newest] = files.filter(isOrders).sort((one, other) => other.made_ms - one.made_ms);
-  return newest && downloadButton(newest, say('do.download_orders'), '', 'download_orders');
+  const [oldest] = files.filter(isOrders).sort((one, other) => one.made_ms - other.made_ms);
+  if (oldest) return downloadButton(oldest, say('do.download_orders'), '', 'download_orders');
+  return mayInstruct() && buttonFor({ id: 'ask-export_again', action: 'ask', value: 'export_again' }, say('ask.export_again'), 'quiet');
 }
 
 /**
@@ -101,6 +102,7 @@ export const downloadActions = {
     const content = await read(`desk/events/${event.build}/download`, { name }, { wantsFile: true, withinMs: SLOW_ANSWER_WITHIN_MS });
     // Programs read the archive and the signed files, and their manuals use these names.
     save(/\.(hba|json|json\.sig)$/.test(name) ? baseName(name) : savedAs.replaceAll(' · ', '-'), content);
+    if (name.startsWith('bank/')) await loadBuild(event.build);
   },
   async write_files() {
     await change(`desk/events/${shownBuild()}/files`, {});

@@ -38,7 +38,7 @@ function signedFigures(instruction) {
   const { delay_ms, grace_ms, orders, purses, file, part, fen } = action;
   if (action.kind === 'launch') return [typeof delay_ms === 'number' ? chosen('delay', { span_ms: delay_ms }) : booked('way', { text: 'by_hand' })];
   if (action.kind === 'finish') return [chosen('grace', typeof grace_ms === 'number' ? { span_ms: grace_ms } : { text: say('as_planned') })];
-  if (orders) return [booked('orders', orders), ...(action.kind === 'export' ? [chosen('format', { text: wish.as_csv ? 'CSV' : 'Excel' })] : [])];
+  if (orders) return [booked('orders', orders), ...(action.kind === 'export' && !action.again ? [chosen('format', { text: wish.as_csv ? 'CSV' : 'Excel' })] : [])];
   if (purses) return [booked('lapsing', purses)];
   if (file) return [chosen('answer', { text: say(action.corrects ? 'answer.later' : 'answer.first') }), booked('file', { text: file.slice(0, DIGEST_DIGITS) })];
   if (fen !== undefined) return [booked('amount', { fen })];
@@ -112,7 +112,7 @@ export function cautions(instruction) {
     action.kind === 'launch' && sketch && (isOpen || state === 'failed') && lateSlots(sketch),
     action.kind === 'finish' && isOpen && cutSlots(action.build),
     action.kind === 'finish' && isOpen && action.grace_ms === 0 && callout('warn', say('risk.no_grace')),
-    action.kind === 'export' && callout('warn', say('only_once')),
+    action.kind === 'export' && (action.again ? callout('bad', element('b', {}, say('file.orders', action.again)), say('second_copy')) : callout('warn', say('only_once'))),
     payees && isOpen && callout('warn', say('risk.payees', baseName(payees.name))),
     lacking.length > 0 && callout('warn', say('lack_accounts', lacking.slice(0, USERS_NAMED_MAX).join(', ') + unnamed)),
     notes.length > 0 && callout('warn', element('b', {}, say('notes')), element('ul', { lang: 'en' }, notes.map((note) => element('li', {}, note)))),

@@ -58,6 +58,7 @@ export interface Wish {
   delay_minutes?: number;
   grace_minutes?: number | null;
   as_csv?: boolean;
+  number?: number;
   corrects?: boolean;
   entry?: { sponsor: string; reference: string; yuan: string };
 }
@@ -70,6 +71,7 @@ export interface Action {
   delay_ms?: number | null;
   grace_ms?: number | null;
   orders?: Tally;
+  again?: number;
   purses?: Tally;
   file?: string;
   corrects?: boolean;

@@ -53,6 +53,8 @@ function fieldsOf({ kind, build, refund }) {
       return [cutSlots(build), field('grace', { name: 'grace', type: 'number', min: 0, max: GRACE_MINUTES_MAX, required: null, placeholder: say('as_planned') }), remark()];
     case 'export':
       return [callout('warn', say('only_once')), fileField('payees'), fileField('profile'), checkbox('as_csv'), remark()];
+    case 'export_again':
+      return [callout('bad', say('second_copy')), field('file_number', { name: 'number', type: 'number', min: 1 }), reasonField({ name: 'reason' })];
     case 'import':
       return [fileField('results', true), fileField('profile'), checkbox('corrects'), remark()];
     case 'resume_payouts':
@@ -75,6 +77,7 @@ function wishOf({ kind, build, refund }, fields) {
   }
   if (kind === 'finish') return { kind, build, grace_minutes: text('grace') === '' ? null : Number(text('grace')) };
   if (kind === 'export') return { kind, build, as_csv: fields.has('as_csv') };
+  if (kind === 'export_again') return { kind, build, number: Number(text('number')) };
   if (kind === 'import') return { kind, build, corrects: fields.has('corrects') };
   return { kind, build };
 }

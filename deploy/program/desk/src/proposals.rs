@@ -161,7 +161,10 @@ fn action_of(Dossier { wish, sketch, preview, .. }: &Dossier, follows: bool) -> 
         }
         Wish::Finish { build, grace_minutes } => Action::Finish { build, grace_ms: grace_minutes.map(in_ms) },
         Wish::Export { build, .. } => {
-            Action::Export { build, orders: some("new", "no winner can get a new order")? }
+            Action::Export { build, orders: some("new", "no winner can get a new order")?, again: None }
+        }
+        Wish::ExportAgain { build, number } => {
+            Action::Export { build, orders: field(preview, "listed")?, again: Some(number) }
         }
         Wish::Import { .. } if preview["changes_books"] == false => {
             return Err(nothing("the file has no new result"));

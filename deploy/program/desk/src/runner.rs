@@ -29,6 +29,7 @@ use world::backoff::Backoff;
 
 use crate::clerk::{self, Ended, Run};
 use crate::context::Desk;
+use crate::downloads::Handover;
 use crate::instructions::{self, Case, Dossier, Progress, State};
 use crate::proposals::RESOURCE_KEY;
 use crate::wish::Places;
@@ -223,8 +224,11 @@ impl Runner {
                 let file = Path::new(file);
                 let extension = file.extension().unwrap_or_default().to_string_lossy();
                 let name = format!("{}/orders-{number}.{extension}", downloads::BANK);
-                downloads::keep(desk, build, (format!("{name}.sig"), &signature_path(file)), false).await?;
-                downloads::keep(desk, build, (name, file), false).await
+                let signature = (format!("{name}.sig"), &*signature_path(file));
+                downloads::keep(desk, build, signature, false, None).await?;
+                let number = u32::try_from(number).context(ErrorKind::Other, "reading the file's number")?;
+                let handover = Handover { number, instruction: self.case.id.clone(), taken: None };
+                downloads::keep(desk, build, (name, file), false, Some(handover)).await
             }
             _ => Ok(()),
         }

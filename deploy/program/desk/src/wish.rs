@@ -28,6 +28,7 @@ pub(crate) enum Wish {
     Amend { build: BuildId },
     Finish { build: BuildId, grace_minutes: Option<u32> },
     Export { build: BuildId, as_csv: bool },
+    ExportAgain { build: BuildId, number: u32 },
     Import { build: BuildId, corrects: bool },
     CloseOrders { build: BuildId },
     Lapse { build: BuildId },
@@ -48,6 +49,11 @@ pub(crate) struct Places<'a> {
     pub resource_key: &'a Path,
 }
 
+/// Returns the command that writes a bank file into a folder once more.
+pub(crate) fn export_again(number: u32, folder: &Path) -> Words {
+    Words::of("payout export").option("again", number.to_string()).option("out", folder.join("orders"))
+}
+
 impl Wish {
     pub fn build(&self) -> Option<BuildId> {
         match self {
@@ -55,6 +61,7 @@ impl Wish {
             Wish::Amend { build }
             | Wish::Finish { build, .. }
             | Wish::Export { build, .. }
+            | Wish::ExportAgain { build, .. }
             | Wish::Import { build, .. }
             | Wish::CloseOrders { build }
             | Wish::Lapse { build }
@@ -91,6 +98,7 @@ impl Wish {
                 let words = Words::of("payout export --new").option("out", out);
                 words.optional("payees", file(Slot::Payees)).optional("profile", file(Slot::Profile))
             }
+            Wish::ExportAgain { number, .. } => export_again(*number, places.out),
             Wish::Import { corrects, .. } => {
                 let words = Words::of(if *corrects { "payout import --correct" } else { "payout import" });
                 words.word(file(Slot::Results).unwrap_or_default()).optional("profile", file(Slot::Profile))

@@ -226,8 +226,9 @@ impl PayoutSession<'_> {
         Ok(digest)
     }
 
-    /// Returns the bank file with this number, after checking that it can be written to `out`. Changes nothing.
-    pub async fn plan_export_again(&self, number: u32, out: &Path) -> Result<BankFile> {
+    /// Returns the bank file with this number, and its path: `out`, with the file's extension if it has none. It checks
+    /// that the file can be written there, and changes nothing.
+    pub async fn plan_export_again(&self, number: u32, out: &Path) -> Result<(BankFile, PathBuf)> {
         let book = self.treasurer.cash_book().await?;
         let last = book.bank_files().last().map_or(0, |file| file.number);
         let file = book.bank_files().find(|file| file.number == number);
@@ -237,9 +238,7 @@ impl PayoutSession<'_> {
         if !self.is_payable(file, &book).await? {
             let message = format!(
                 "bank file {number} must not be paid any more, because some of its orders have a result, are on hold, \
-                 or are in a later file. Export without --again and --new to list those that are open; {} has the \
-                 file for your records",
-                kept.display()
+                 or are in a later file. An export with --repeat lists those that are open, and the ledger has those that were paid"
             );
             return Err(
                 OpError::new(ErrorKind::Refused, message).because(Reason::BankFileOutdated { number })
@@ -249,6 +248,7 @@ impl PayoutSession<'_> {
             let message = "a later export has failed: repeat that one first, without --again";
             return Err(OpError::new(ErrorKind::Refused, message));
         }
+        let out = &out.with_extension(out.extension().or(kept.extension()).unwrap_or_default());
         if kept.extension() != out.extension() {
             let extension = kept.extension().unwrap_or_default().display();
             let message = format!("bank file {number} is a .{extension} file: give --out that extension");
@@ -258,7 +258,7 @@ impl PayoutSession<'_> {
             let message = format!("{} exists, and is another file: give --out another name", out.display());
             return Err(OpError::new(ErrorKind::Conflict, message));
         }
-        Ok(file)
+        Ok((file, out.clone()))
     }
 
     /// Writes a bank file again, byte for byte. A second copy is `Refused` until it is approved.

@@ -81,7 +81,7 @@ async fn fetch_left_file(session: &PayoutSession<'_>, refusal: OpError, out: &Pa
         [option, number, ..] if option == "--again" => number.parse().ok(),
         _ => None,
     });
-    let file = session.plan_export_again(number.ok_or(refusal)?, out).await?;
+    let (file, _) = session.plan_export_again(number.ok_or(refusal)?, out).await?;
     session.export_again(file, out).await
 }
 

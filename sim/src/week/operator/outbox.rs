@@ -95,7 +95,7 @@ impl Operator {
         }
         let out = outbox(number).join(time::elapsed_ms().to_string()).with_extension(EXTENSION);
         if let Some(again) = again {
-            return session.export_again(session.plan_export_again(again, &out).await?, &out).await;
+            return session.export_again(session.plan_export_again(again, &out).await?.0, &out).await;
         }
         let plan = session.plan_new_export(bounds(session.settings(), None, None)?, &out).await?;
         let is_disk_full = self.is_disk_full.load(Ordering::Relaxed);

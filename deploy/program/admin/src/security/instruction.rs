@@ -69,10 +69,12 @@ pub enum Action {
         build: BuildId,
         grace_ms: Option<u64>,
     },
-    /// Writes a file of new orders for a bank.
+    /// Writes a file of new orders for a bank, or the file with the number `again` a second time.
     Export {
         build: BuildId,
         orders: Tally,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        again: Option<u32>,
     },
     /// Books a bank's results or, if it `corrects`, its later answer.
     Import {

@@ -47,7 +47,7 @@ pub(super) async fn standing(visit: Visit, Segments(build): Segments<BuildId>) -
     let held = if lists_held { held_users(desk, build).await? } else { Vec::new() };
     let may_download = visit.has_passkey && visit.person.role == Treasurer;
     let files = if may_download { downloads::list(&desk.papers, build)? } else { Vec::new() };
-    let describe = |Download { name, blob, made_ms, is_provisional }: Download| json!({ "name": name, "bytes": blob.bytes, "made_ms": made_ms, "is_provisional": is_provisional });
+    let describe = |Download { name, blob, made_ms, is_provisional, .. }: Download| json!({ "name": name, "bytes": blob.bytes, "made_ms": made_ms, "is_provisional": is_provisional });
     let writing = desk.writing.lock().get(&build).cloned().filter(|_| may_download);
     json_answer(&json!({
         "wait": wait,
@@ -91,9 +91,7 @@ pub(super) async fn download(
     Input(Named { name }): Input<Named>,
 ) -> Answer {
     let papers = visit.desk.papers.clone();
-    let download = downloads::list(&papers, build)?.into_iter().find(|download| download.name == name);
-    let Blob { folder, parts, .. } =
-        download.context(ErrorKind::NotFound, "the event has no such file")?.blob;
+    let Blob { folder, parts, .. } = downloads::take(&visit.desk, build, &name, visit.secret()).await?;
     // A list of winners can be larger than the memory.
     let content = stream::iter(parts).then(move |part| {
         let papers = papers.clone();

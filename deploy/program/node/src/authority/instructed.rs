@@ -67,7 +67,10 @@ fn covers_agenda(action: &Action, request: &AgendaRequest, manifest: &Manifest) 
 
 fn covers_payout(action: &Action, step: &PayoutStep) -> bool {
     match (action, step) {
-        (Action::Export { orders, .. }, PayoutStep::Export(asked))
+        (Action::Export { orders, again: Some(_), .. }, PayoutStep::ExportAgain { new, repeated }) => {
+            new.count == 0 && new.fen.is_zero() && orders == repeated
+        }
+        (Action::Export { orders, again: None, .. }, PayoutStep::Export(asked))
         | (Action::CloseOrders { orders, .. }, PayoutStep::Close(asked))
         | (Action::Lapse { purses: orders, .. }, PayoutStep::Lapse(asked)) => orders == asked,
         (Action::Import { file, .. }, PayoutStep::Import { file: asked, .. })

@@ -175,7 +175,8 @@ async fn write_again(options: StepOptions, number: u32, out: &Path, format: Form
     let dry_run = options.dry_run;
     let target = StepTarget::connect(options).await?;
     let session = target.session().await?;
-    let file = session.plan_export_again(number, out).await?;
+    let (file, out) = session.plan_export_again(number, out).await?;
+    let out = out.as_path();
     let preview = format!(
         "bank file {number} has {}; pay it only if it has never reached the bank",
         orders(file.orders)
