@@ -136,6 +136,8 @@ fn lose_everything(operator: &mut Operator, machines: &mut Machines) {
 #[ignore = "long: boots machines with systemd, as root"]
 fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen() {
     Services::install();
+    // The archive takes Zig's licences, and the machines have no network from which to get them.
+    run(script("deploy/setup/portable.sh").arg("--zig")).expect(0);
     let name = "the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen";
     let Some(mut machines) = Machines::for_test(name) else { return };
     let mut services = Services::start(HERE, 443);
