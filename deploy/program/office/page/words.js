@@ -180,7 +180,7 @@ export const WORDS = {
   'effect.reverse_transfer': ['This sum is due to the sponsor again. Make sure that the sponsor does not have it.', '该金额将重新计入应退款，请确认赞助商确未收到。'],
   'effect.confirm_balance': ['Later events may hand this sum out. Make sure that it is at the bank, and was not refunded.', '之后的活动可以使用该金额，请确认这笔款项仍在账上且未退还。'],
   'effect.take_deposit_back': ['The sponsor will not get this sum back. Make sure that it never arrived.', '该金额将不退还赞助商，请确认这笔款项确未到账。'],
-  'effect.hold': ['This user gets no further payment in this event until the hold is lifted, and can still win. A payment that is under way may arrive.', '解除之前，本活动不再向该用户付款，但不影响其抢红包。已发出的付款仍可能到账。'],
+  'effect.hold': ['This user gets no further payment, in this event or later ones, until the hold is lifted, and can still win. A payment that is under way may arrive.', '解除之前，本活动及此后的活动都不再向该用户付款，但不影响其抢红包。已发出的付款仍可能到账。'],
   'effect.free': ['This user is paid like any other. Payments cannot be recalled.', '将照常向该用户付款，付款后无法撤回。'],
   'effect.pause': ['No packets go out until somebody resumes. Users can still open theirs, and payouts go on.', '恢复之前不再发放红包。用户仍可拆开已抢到的红包，付款照常进行。'],
   'effect.resume': ['Packets go out again. Find out first why the event was paused.', '红包将继续发放，请先了解暂停的原因。'],

@@ -40,6 +40,9 @@ const PEOPLE_PREFIX: &str = "hongbao/people/";
 const DELAY_PREFIX: &str = "hongbao/delay/";
 const PASSKEY_PREFIX: &str = "hongbao/passkey/";
 const APPROVAL_PREFIX: &str = "hongbao/approval/";
+const LEVEL_KEY: &str = "hongbao/level";
+/// The cluster's level from which every treasury can read a hold that carries over.
+const CARRIED_FROM_LEVEL: u32 = 5;
 /// The beginning of the records that name a withdrawn recovery key and its successor.
 pub const WITHDRAWN_PREFIX: &str = "hongbao/withdrawn/";
 
@@ -203,6 +206,16 @@ impl Controls {
     }
 }
 
+/// Returns true once the payout log may have holds that carry over. Until then only snapshots keep them.
+async fn logs_carried_holds(kv: &dyn Kv) -> Result<bool> {
+    #[derive(Deserialize)]
+    struct Stored {
+        level: u32,
+    }
+    let stored = records::get::<Stored>(kv, LEVEL_KEY).await?;
+    Ok(stored.is_some_and(|stored| stored.record.level >= CARRIED_FROM_LEVEL))
+}
+
 async fn sweep_holds(store: &Store, kv: &dyn Kv) -> Result<()> {
     if armed(Mutant::HoldsNotLogged) {
         return Ok(());
@@ -224,8 +237,10 @@ async fn sweep_holds(store: &Store, kv: &dyn Kv) -> Result<()> {
             }
             let log = PayoutLog::of(records);
             log.keep_swept(reviews).await?;
-            for decision in carried::made_in(kv, stored.build).await.map_err(unread)? {
-                log.keep_reviews(decision).await?;
+            if logs_carried_holds(kv).await? {
+                for decision in carried::made_in(kv, stored.build).await.map_err(unread)? {
+                    log.keep_reviews(decision).await?;
+                }
             }
         }
     }
