@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use access::records::{self, Versioned};
+use admin::backup::controls::LEVEL_KEY;
 use admin::cluster::level::{self, LEVEL};
 use admin::cluster::nodes::NODES_KEY;
 use admin::connection::Connected;
@@ -34,7 +35,6 @@ use world::NodeId;
 
 use crate::peers::node_list::NodeList;
 
-const LEVEL_KEY: &str = "hongbao/level";
 /// The nodes, commands and treasury of release 0.4.0 use a feature only if its key `hongbao/knows-…` exists.
 const MARKS: [&str; 9] = [
     "purses",

@@ -40,7 +40,8 @@ const PEOPLE_PREFIX: &str = "hongbao/people/";
 const DELAY_PREFIX: &str = "hongbao/delay/";
 const PASSKEY_PREFIX: &str = "hongbao/passkey/";
 const APPROVAL_PREFIX: &str = "hongbao/approval/";
-const LEVEL_KEY: &str = "hongbao/level";
+/// The record of the cluster's level.
+pub const LEVEL_KEY: &str = "hongbao/level";
 /// The cluster's level from which every treasury can read a hold that carries over.
 const CARRIED_FROM_LEVEL: u32 = 5;
 /// The beginning of the records that name a withdrawn recovery key and its successor.

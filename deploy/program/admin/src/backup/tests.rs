@@ -1,6 +1,7 @@
 //! Tests of the store's logs, on a directory and with a copy for each machine.
 
 mod damage;
+mod holds;
 mod rotation;
 mod upkeep;
 
