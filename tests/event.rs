@@ -4,6 +4,7 @@ mod amended_event;
 mod amendments;
 mod archive;
 mod balances;
+mod by_hand;
 mod cash;
 mod cells;
 mod demo;

@@ -230,7 +230,7 @@ impl BalanceBook {
         self.import(manifest, cash);
         let own = &self.events[&manifest.build];
         let known = own.is_settled().then(|| own.held());
-        if let Some(spent) = refund::spent(kv, manifest, known).await? {
+        if let Some(spent) = refund::spent(kv, manifest, cash.lapsed_by_hand(), known).await? {
             self.settle(manifest, &spent, now);
         }
         Ok(())
@@ -248,7 +248,9 @@ impl BalanceBook {
         self.import(manifest, cash);
         if statement.total.left.fen.is_zero() {
             let spent = |SponsorShares { sponsor_id, shares, .. }: &SponsorShares| {
-                (*sponsor_id, shares.funded.fen.checked_sub(cash::returned(shares)).unwrap_or_default())
+                let by_hand = cash::by_hand::part_of(cash.lapsed_by_hand(), manifest, *sponsor_id);
+                let returned = total([cash::returned(shares), by_hand]);
+                (*sponsor_id, shares.funded.fen.checked_sub(returned).unwrap_or_default())
             };
             self.settle(manifest, &statement.sponsors.iter().map(spent).collect(), undated);
         }

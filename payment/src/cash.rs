@@ -2,7 +2,9 @@
 //!
 //! ```text
 //!   hongbao/cash/<build>/way/<number>                        the launch writes number 0
-//!   hongbao/cash/<build>/paid-by-hand
+//!   hongbao/cash/<build>/hand-list/<number>                  written before that list's file
+//!   hongbao/cash/<build>/paid-by-hand[/<number>]             the first list has no number here
+//!   hongbao/cash/<build>/hand-lapse
 //!   hongbao/cash/<build>/transferred/<sponsor>/<digest of the reference>     only version 0.4.0 wrote these two
 //!   hongbao/cash/<build>/taken-back/<sponsor>/<digest of the reference>
 //!   hongbao/cash/<build>/omitted/<time of the export>
@@ -11,11 +13,14 @@
 //!   hongbao/cash/<build>/lapse/<time>                        written before that money lapses
 //!   hongbao/cash/<build>/export/<time of its orders>         written before those orders
 //!   hongbao/cash/<build>/file/<number>                       written before the bank file leaves the build directory
+//!   hongbao/cash/<build>/checked/<time of the restore>
 //! ```
 //! Invariant: each entry has a key of its own and is written once, so entries are only added.
 //!
 //! Not here: the sponsors' money, which outlasts a build (`balance`), who may add an entry (crate `node`),
 //! and the copy in the backup store (crate `treasurer`).
+
+pub mod by_hand;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,6 +35,7 @@ use ticket::money::{Fen, Tally};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
+use self::by_hand::{BatchSums, FIRST_LIST, HandList};
 use crate::payout::id::OrderId;
 use crate::payout::mandate::Scope;
 use crate::payout::settings::{Backend, DAY};
@@ -37,8 +43,6 @@ use crate::refund::Shares;
 
 /// Time after an export in which a bank pays the file, and returns what it cannot deliver.
 const RETURNED_WITHIN: Duration = DAY.saturating_mul(10);
-/// The name of the one entry about winners who were paid by hand.
-pub const PAID_BY_HAND: &str = "paid-by-hand";
 
 pub fn prefix(build: BuildId) -> String {
     format!("hongbao/cash/{build}/")
@@ -48,7 +52,7 @@ pub fn prefix(build: BuildId) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Way {
-    /// hongbao only credits them, and finance pays from the list of winners.
+    /// hongbao only credits them, and finance pays from a list.
     ByHand,
     #[serde(untagged)]
     Through(Backend),
@@ -101,6 +105,18 @@ pub struct BankFile {
     pub open: Tally,
 }
 
+/// The word of two treasurers that the books have every payment from before a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreCheck {
+    pub restored_ms: UnixMs,
+    /// The end of the statements that they have read.
+    pub until_ms: Option<UnixMs>,
+    /// The payments to winners in those statements; `None` if none was compared with the purses.
+    pub stated: Option<Tally>,
+    /// True if they go on without sufficient statements.
+    pub accepts_loss: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fact {
@@ -109,9 +125,17 @@ pub enum Fact {
         number: u32,
         way: Way,
     },
-    /// Finance has paid all credited packets itself.
+    HandList(HandList),
+    /// Finance has paid a list or, if there is none, all credited packets.
     PaidByHand {
         fen: Fen,
+        /// The list's number, unless it is the first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        list: Option<u32>,
+    },
+    /// The money that the last list holds goes back to the sponsors.
+    HandLapse {
+        batches: BatchSums,
     },
     /// Finance has transferred a refund.
     Transferred(RefundPart),
@@ -143,6 +167,7 @@ pub enum Fact {
         at_ms: UnixMs,
         before: Vec<(BatchId, Fen)>,
     },
+    Checked(RestoreCheck),
 }
 
 impl Fact {
@@ -153,7 +178,9 @@ impl Fact {
         };
         match self {
             Fact::Way { number, .. } => way_name(*number),
-            Fact::PaidByHand { .. } => PAID_BY_HAND.to_owned(),
+            Fact::HandList(list) => format!("hand-list/{:010}", list.number),
+            Fact::PaidByHand { list, .. } => by_hand::payment_name(list.unwrap_or(FIRST_LIST)),
+            Fact::HandLapse { .. } => by_hand::LAPSE_NAME.to_owned(),
             Fact::Transferred(refund_part) => of("transferred", refund_part),
             Fact::TakenBack(refund_part) => of("taken-back", refund_part),
             Fact::Reversed(refund_part) => of("reversed", refund_part),
@@ -164,6 +191,7 @@ impl Fact {
             Fact::UnnumberedFile { at_ms } => format!("unnumbered-file/{}", at_ms.0),
             Fact::Refund {} => "refund".to_owned(),
             Fact::Lapse { at_ms, .. } => format!("lapse/{}", at_ms.0),
+            Fact::Checked(check) => check_name(check.restored_ms),
         }
     }
 
@@ -177,6 +205,11 @@ impl Fact {
         }
     }
 
+    /// Returns false if a step makes this entry on its way. A list moves no money until its payment is booked.
+    pub fn needs_approval(&self) -> bool {
+        self.scope().is_none() && !matches!(self, Fact::HandList(_))
+    }
+
     /// Returns the grant under which a step makes this entry, without an approval of its own.
     pub fn scope(&self) -> Option<Scope> {
         match self {
@@ -185,6 +218,11 @@ impl Fact {
             _ => None,
         }
     }
+}
+
+/// Returns the name of the entry about the restore at this time.
+pub fn check_name(restored_ms: UnixMs) -> String {
+    format!("checked/{}", restored_ms.0)
 }
 
 /// Returns the name of the entry with this way. Names sort by number.
@@ -246,13 +284,6 @@ impl CashBook {
     /// Returns the number of the next change of the way.
     pub fn next_way_number(&self) -> u32 {
         self.last_way().map_or(1, |(number, _)| number.saturating_add(1))
-    }
-
-    pub fn paid_by_hand(&self) -> Option<Fen> {
-        match self.get(PAID_BY_HAND)?.fact {
-            Fact::PaidByHand { fen } => Some(fen),
-            _ => None,
-        }
     }
 
     /// Returns false if an earlier version launched the event, so that finance may have paid more than is booked.
@@ -342,7 +373,7 @@ mod tests {
 
     use super::*;
 
-    const SAMPLES: [&str; 7] = [
+    const SAMPLES: [&str; 8] = [
         r#"{"format":1,"booked_ms":1,"way":{"number":0,"way":"wallet"}}"#,
         r#"{"format":1,"booked_ms":2,"way":{"number":1,"way":"by_hand"}}"#,
         r#"{"format":1,"booked_ms":3,"paid_by_hand":{"fen":600}}"#,
@@ -350,6 +381,7 @@ mod tests {
         r#"{"format":1,"booked_ms":5,"taken_back":{"sponsor_id":7,"fen":50,"reference":"T-1"}}"#,
         r#"{"format":1,"booked_ms":6,"refund":{}}"#,
         r#"{"format":1,"booked_ms":7,"lapse":{"at_ms":7,"before":[[1,20]]}}"#,
+        r#"{"format":1,"booked_ms":8,"checked":{"restored_ms":2,"until_ms":8,"stated":{"count":1,"fen":5},"accepts_loss":false}}"#,
     ];
 
     fn book(samples: &[&str]) -> CashBook {

@@ -47,6 +47,8 @@ pub fn booked_key(build: BuildId) -> String {
 pub fn record_prefixes(build: BuildId) -> Vec<String> {
     let mut prefixes = vec![
         booked_key(build),
+        // Before the entry that lifts it.
+        crate::unchecked::key(build),
         crate::cash::prefix(build),
         control::claims_prefix(build),
         control::exposures_key(build),

@@ -35,6 +35,7 @@ pub mod restored;
 pub mod row;
 pub mod settle;
 pub mod trace;
+pub mod unchecked;
 pub mod winners;
 
 #[cfg(test)]

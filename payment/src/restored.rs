@@ -36,7 +36,7 @@ pub struct Restored {
     /// Time of the first restore after which the back end has not answered about every user.
     #[serde(default)]
     pub unanswered_since_ms: Option<UnixMs>,
-    /// True if a release without a payout log may have exported orders after the snapshot.
+    /// Only version 0.4.0 set this. It counts as the mark of `unchecked`.
     #[serde(default)]
     pub may_lack_bank_files: bool,
     /// The pause of the lost cluster's payouts, which may have begun after the snapshot.

@@ -240,6 +240,7 @@ fn preset_of_cash(mutant: Mutant) -> Preset {
     use Step::*;
     Preset::week(match mutant {
         M::DepositPerRow => &[Advised, WinHalf, MoveRows],
+        M::HandListHasHeld => &[Advised, ByHand, Win, Hold, Late, Advice],
         M::WayFromSettings => &[Advised, ByHand, WinHalf, Late, Advice, SwitchBackEnd],
         M::LapseAdvisedFirst => &[Advised, WinHalf, Release, Win, Late],
         M::ReturnOverwrites => &[Advised, WinHalf, Release, Month, Return, Import],

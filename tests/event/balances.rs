@@ -126,7 +126,7 @@ fn a_wrong_transfer_is_reversed_and_a_balance_outlasts_its_event() {
 }
 
 #[test]
-fn balances_outlast_a_restore_and_are_refunded_afterwards() {
+fn balances_outlast_a_restore_and_fund_nothing_until_they_are_checked() {
     let mut desk = Desk::with_small_budget();
     desk.types(&launch_later("build")).expect(0);
     desk.types(FINISH).expect(0);
@@ -139,8 +139,16 @@ fn balances_outlast_a_restore_and_are_refunded_afterwards() {
     tests::operate(path(into.path()), &format!("backup restore {source} --yes")).expect(0);
     let _with_the_store = std::mem::replace(&mut desk.cluster, DevCluster::up_in(into, &[]));
     assert_eq!(desk.balances(), json!([["gala", 0, 18_000]]));
-    desk.types(&format!("refund transferred {ENTRY} T-2 --yuan 180")).expect(0);
-    assert_eq!(desk.balances(), json!([]));
+    desk.types(&format!("refund transferred {ENTRY} T-2 --yuan 30")).expect(0);
+    desk.types("export statement --build build --out papers -o json").fails(7, "unchecked");
+    desk.rename_event("next");
+    desk.write_rows([100, 50]);
+    desk.list_deposit(1, 0, "B-0");
+    desk.types(&format!("{} -o json", launch_later("next"))).fails(7, "unchecked");
+
+    desk.types(&format!("{} --build build", tests::CHECK_RESTORED)).expect(0);
+    desk.types(&launch_later("next")).expect(0);
+    assert_eq!(desk.balances(), json!([["next", 15_000, 0]]));
 }
 
 #[test]

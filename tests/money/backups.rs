@@ -12,6 +12,7 @@ mod keys;
 mod replaced;
 mod restore;
 mod setup;
+mod stale;
 mod store;
 mod treasury;
 mod worst_week;

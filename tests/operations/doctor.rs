@@ -200,6 +200,7 @@ fn the_doctor_is_green_in_every_healthy_state_of_an_events_life() {
     await_green(&cluster, "after the close", "");
     cluster.begin(&cluster.build("finale", &[]), 600);
     await_green(&cluster, "with a past event", "");
+    succeed(&cluster, &format!("{} --build BUILD", tests::CHECK_RESTORED), &gala);
     succeed(&cluster, "refund run --build BUILD --yes", &gala);
     await_green(&cluster, "after the refund of a past event", "");
 }

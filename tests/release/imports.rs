@@ -48,6 +48,7 @@ fn the_snapshot_of_0_1_0_restores_an_event_that_ends_with_books_that_agree() {
         let credit = format!("{RECONCILE} --credit --accept incomplete --reason restored");
         (cluster.with_two(&credit)["report"]["totals"]["credited"] == told.len()).then_some(())
     });
+    cluster.check_restored();
     let total = cluster.with_two("refund run --build build --yes")["total"].take();
     let funded_fen = total["funded"]["fen"].as_u64().unwrap_or_else(|| panic!("no sum in {total}"));
     assert_eq!(total["credited"]["fen"], fen_of(&told));

@@ -120,6 +120,7 @@ pub fn finish(cluster: &OldCluster, told: Told) {
     cluster.with_two(&format!("{RECONCILE} --release"));
     cluster.json("ada", "payout retry --all --build build --yes");
     within(PATIENCE, "all is paid", || (payouts(cluster)["paid_fen"] == told_fen).then_some(()));
+    cluster.check_restored();
     cluster.with_two("refund run --build build --yes");
     check_books(cluster, told);
 }

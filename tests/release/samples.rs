@@ -237,6 +237,13 @@ impl OldCluster {
         restored
     }
 
+    /// Confirms that the books lack no payment, if they are restored ones.
+    pub fn check_restored(&self) {
+        if self.dir == "restored" {
+            self.with_two(&format!("{} --build build", tests::CHECK_RESTORED));
+        }
+    }
+
     /// Starts a node as a service manager does, which adds no backup store.
     pub fn serve(&self, node: &str) -> Background {
         let mut serve = Command::new(program());

@@ -161,6 +161,7 @@ fn a_restore_from_the_store_brings_back_later_releases_and_holds_and_the_event_e
     check_holds(&cluster);
     let mut told = open_last_ticket(&cluster);
     lift_holds(&cluster);
+    cluster.check_restored();
     assert_eq!(cluster.with_two(FINISH)["finished"], true);
     check_books(&cluster, &told);
     // A dev cluster's wallet is lost with it, so the new one gets only the payments that the snapshot lacks.

@@ -184,6 +184,8 @@ mutants! {
     DepositPerRow = "deposit-per-row",
     /// Today's `cluster.toml` decides who pays an event's winners.
     WayFromSettings = "way-from-settings",
+    /// A list for paying by hand has the held winners too.
+    HandListHasHeld = "hand-list-has-held",
     /// After the deadline, the advice is to let all owed money lapse.
     LapseAdvisedFirst = "lapse-advised-first",
     /// A return overwrites its payment.

@@ -22,6 +22,7 @@ const CHINESE: &[(&str, &str)] = &[
     ("gross_fen", "税前所得(分)"),
     ("gross_yuan", "税前所得(元)"),
     ("kind", "类型"),
+    ("list", "名单编号"),
     ("listed", "新增或重复"),
     ("month", "所属月份"),
     ("name", "户名"),

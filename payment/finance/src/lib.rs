@@ -9,6 +9,7 @@
 pub mod amended_terms;
 pub mod bank_results;
 pub mod error;
+pub mod hand_list;
 mod headers;
 pub mod ledger;
 pub mod list_summary;

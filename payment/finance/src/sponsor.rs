@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use payment::amended::SlotChange;
 use payment::balance::{self, Accounts, Holder, Movement, MovementKind, Returns};
 use payment::cash;
+use payment::cash::by_hand::part_of;
 use payment::refund::{self, Payouts, Shares, SponsorShares};
 use serde::Serialize;
 use ticket::amendment::{Packets, TermChange};
@@ -178,7 +179,9 @@ async fn read(
             taken_from_users: losses.clone(),
             cut_by_operators: cuts.unwrap_or_default(),
             returns: account.returns(),
-            is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
+            is_final: !source.is_running
+                && is_settled(&money.shares, source.has_backend)
+                && !is_held(source, id),
             numbering: Numbering::default(),
             files: ["xlsx", "html"]
                 .map(|ending| out.join(file_stem(&account.holder.label, id)).with_extension(ending)),
@@ -270,6 +273,25 @@ fn is_settled(shares: &Shares, has_backend: bool) -> bool {
     is_paid && shares.left.fen.is_zero()
 }
 
+/// Returns true if a list for paying by hand holds some of a sponsor's money, which may still lapse.
+fn is_held(source: &Source, sponsor_id: u32) -> bool {
+    let held = source.cash.holding_list().map(|list| part_of(&list.held_fen, &source.manifest, sponsor_id));
+    held.is_some_and(|fen| !fen.is_zero())
+}
+
+/// Divides a sponsor's credited money, once finance has paid by hand.
+fn paid_by_hand(source: &Source, money: &SponsorShares) -> Option<Payouts> {
+    source.cash.paid_by_hand()?;
+    let [left_out, lapsed] = [source.cash.left_out_by_hand(), source.cash.lapsed_by_hand()]
+        .map(|sums| part_of(sums, &source.manifest, money.sponsor_id));
+    Some(Payouts {
+        paid: money.shares.credited.fen.checked_sub(left_out).unwrap_or_default(),
+        owed: left_out.checked_sub(lapsed).unwrap_or_default(),
+        lapsed,
+        ..Payouts::default()
+    })
+}
+
 /// Subtracts figures that were read at different moments.
 fn rest(whole: Tally, parts: &[Tally]) -> Tally {
     let less = |rest: Tally, part: &Tally| Tally {
@@ -311,13 +333,13 @@ impl Statement {
     /// Returns the figures by which two statements of a sponsor differ.
     fn summed_up(&self, source: &Source) -> Figures {
         let Shares { funded, credited, refunded, payouts, .. } = self.money.shares;
-        let by_hand = source.cash.paid_by_hand().map(|_| credited.fen);
+        let payouts = payouts.or_else(|| paid_by_hand(source, &self.money));
         let remarks = self.amendments.len() + self.taken_from_users.len() + self.cut_by_operators.len();
         Figures {
             funded_fen: funded.fen,
             opened_fen: self.opened.fen,
             credited_fen: credited.fen,
-            paid_fen: payouts.map(|payouts| payouts.paid).or(by_hand).unwrap_or_default(),
+            paid_fen: payouts.map(|payouts| payouts.paid).unwrap_or_default(),
             lapsed_fen: payouts.map(|payouts| payouts.lapsed).unwrap_or_default(),
             refunded_fen: refunded.fen,
             transferred_fen: self.returns.transferred_fen,
@@ -335,15 +357,15 @@ impl Statement {
             Line::packets("Funded", "出资", funded),
             Line::packets("Opened by users", "用户已拆开", self.opened),
         ];
-        match payouts {
+        match payouts.or_else(|| paid_by_hand(source, &self.money)) {
+            Some(Payouts { paid, .. }) if payouts.is_none() && paid == credited.fen => {
+                lines.push(Line::part("paid to users by the organiser", "已由主办方付给用户", paid));
+            }
             Some(Payouts { unreleased, owed, sending, paid, lapsed }) => {
                 let unpaid = money::sum([unreleased, owed, sending]).expect("parts of the credited money");
                 lines.push(Line::part("paid to users", "已付给用户", paid));
                 lines.push(Line::part("not yet paid", "尚未支付", unpaid));
                 lines.push(Line::part("lapsed, and due to you", "逾期未领，应退还", lapsed));
-            }
-            None if source.cash.paid_by_hand().is_some() => {
-                lines.push(Line::part("paid to users by the organiser", "已由主办方付给用户", credited.fen));
             }
             None => lines.push(Line::part("credited to users", "已记入用户", credited.fen)),
         }

@@ -13,12 +13,10 @@ use std::path::Path;
 use std::str::FromStr;
 
 use jiff::civil::Date;
-use payment::cash::PAID_BY_HAND;
 use payment::payout::purse::movement::Movement;
 use payment::payout::purse::{OrderState, Purse};
 use payment::payout::store::Purses;
 use payment::restored;
-use payment::row::RowState;
 use serde::Serialize;
 use sheet::table::{Cell, Column, FileKind, Layout};
 use sheet::words::narrow;
@@ -108,7 +106,7 @@ pub async fn rates(source: &Source) -> Result<Rates> {
 
 /// Returns the months in which winners were paid, or payments came back.
 pub async fn months(source: &Source) -> Result<BTreeSet<Month>> {
-    let by_hand = source.cash.get(PAID_BY_HAND).and_then(|entry| source.local(entry.booked_ms));
+    let by_hand = source.cash.hand_payments().filter_map(|(entry, ..)| source.local(entry.booked_ms));
     let mut months = BTreeSet::from_iter(by_hand.map(|time| Month(time.date().first_of_month())));
     let mut purses = Purses::new(&*source.kv, source.manifest.build);
     while let Some(page) = purses.next_page().await? {
@@ -154,17 +152,14 @@ pub async fn sums(source: &Source, month: Month, rates: &Rates) -> Result<Export
 
 /// Returns one payment for each winner whom finance has paid by hand, at the time at which it booked that.
 async fn paid_by_hand(source: &Source) -> Result<BTreeMap<Login, Movement>> {
-    let mut payments = BTreeMap::new();
-    let Some(entry) = source.cash.get(PAID_BY_HAND) else { return Ok(payments) };
-    let nothing = Movement { order: 0, at: entry.booked_ms, amount: Fen::ZERO, returns: None };
-    let mut winners = source.winners().await?;
-    while let Some(rows) = winners.next_page().await? {
-        for row in rows.iter().filter(|row| row.state == RowState::Credited) {
-            let payment = payments.entry(row.login()).or_insert(nothing);
-            payment.amount = payment.amount.checked_add(row.amount).ok_or_else(overflow)?;
-        }
+    if source.cash.paid_by_hand().is_none() {
+        return Ok(BTreeMap::new());
     }
-    Ok(payments)
+    let payment = |(user, (number, amount))| {
+        let at = source.cash.hand_payment(number)?.booked_ms;
+        Some((user, Movement { order: 0, at, amount, returns: None }))
+    };
+    Ok(crate::hand_list::listed(source).await?.into_iter().filter_map(payment).collect())
 }
 
 fn overflow() -> FinanceError {

@@ -5,18 +5,23 @@
 
 mod file;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use payment::row::Row;
+use payment::payout::id::PurseId;
+use payment::payout::store;
+use payment::row::{Row, RowState};
 use payment::winners::Summary;
 use serde::Serialize;
 use sheet::table::FileKind;
-use ticket::id::{BatchId, BuildId};
+use ticket::id::{BatchId, BuildId, UserId};
 
 use self::file::{Winner, WinnersFile};
 use crate::error::Result;
 use crate::source::Source;
+
+/// The state of a credited packet that finance must not pay.
+const HELD: &str = "held";
 
 #[derive(Serialize)]
 pub struct Exported<'a> {
@@ -36,13 +41,15 @@ pub async fn export<'a>(source: &'a Source, out: &Path, kind: FileKind) -> Resul
     let mut winners = source.winners().await?;
     let mut file = WinnersFile::create(out, kind, source.language_of(kind))?;
     let labels = Labels::of(source);
+    let pays_out = source.mandate().await?.is_some() || source.has_backend;
+    let held = if pays_out { Held::default() } else { Held::read(source).await? };
     while let Some(rows) = winners.next_page().await? {
         for row in &rows {
-            file.add(&labels.winner(row))?;
+            let winner = labels.winner(row);
+            file.add(&if held.has(source, row) { Winner { state: HELD, ..winner } } else { winner })?;
         }
     }
     let summary = winners.finish().await?;
-    let pays_out = source.mandate().await?.is_some() || source.has_backend;
     file.publish()?;
     Ok(Exported {
         file: out.display().to_string(),
@@ -52,6 +59,33 @@ pub async fn export<'a>(source: &'a Source, out: &Path, kind: FileKind) -> Resul
         event_running: source.is_running,
         pays_out,
     })
+}
+
+/// The winners whom finance must not pay by hand.
+#[derive(Default)]
+struct Held {
+    /// Those whom the lists leave out.
+    users: BTreeSet<UserId>,
+    /// Before the first list, those who have a hold.
+    purses: BTreeSet<PurseId>,
+}
+
+impl Held {
+    async fn read(source: &Source) -> Result<Held> {
+        let mut held = Held::default();
+        match source.cash.hand_lists().next_back() {
+            Some(last) => held.users.clone_from(&last.held),
+            None if source.cash.paid_by_hand().is_some() => {}
+            None => held.purses.extend(store::held(&*source.kv, source.manifest.build).await?),
+        }
+        Ok(held)
+    }
+
+    fn has(&self, source: &Source, row: &Row) -> bool {
+        let has_hold = || self.purses.contains(&PurseId::of(source.manifest.build, &row.login()));
+        row.state == RowState::Credited
+            && (self.users.contains(&row.user) || (!self.purses.is_empty() && has_hold()))
+    }
 }
 
 /// The plan's names for sponsors and slots, which rows store as numbers.

@@ -223,6 +223,11 @@ impl SponsorAccount {
         less(self.came(), self.went())
     }
 
+    /// Returns the balance that would be left if the event held nothing.
+    pub(super) fn unspent(&self) -> Fen {
+        less(total([self.came(), self.held()]), self.went())
+    }
+
     /// Returns the money that the event holds, and the sponsor has not paid.
     pub(super) fn lack(&self) -> Fen {
         less(self.went(), self.came())

@@ -1,7 +1,7 @@
 //! Decides whether an account takes an entry that treasurers ask for. Pure.
 //!
-//! Invariants: no entry takes more than the balance. An entry that the account has is never added again, so a command
-//! can be repeated at any time.
+//! Invariants: no entry takes more than the balance, except a transfer that a restore has lost. An entry that the
+//! account has is never added again, so a command can be repeated at any time.
 
 use ticket::deposit::is_reference;
 use ticket::money::Fen;
@@ -69,6 +69,18 @@ impl SponsorAccount {
             Change::Confirmed { .. } => Ok(true),
             Change::Transferred { .. } => self.check_leaving(*fen, self.standing_transfer(reference)),
             _ => self.check_leaving(*fen, self.taken_back_as(reference)),
+        }
+    }
+
+    /// Does the same while a restore may have lost the refund or the lapse that came before a transfer.
+    pub fn takes_after_restore(&self, change: &Change) -> Result<bool, Refusal> {
+        match (self.takes(change), change) {
+            (Err(Refusal::NotSettled | Refusal::ExceedsBalance(_)), Change::Transferred { fen, .. })
+                if *fen <= self.unspent() =>
+            {
+                Ok(true)
+            }
+            (verdict, _) => verdict,
         }
     }
 

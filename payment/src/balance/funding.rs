@@ -41,6 +41,25 @@ pub struct Funding {
     pub objections: Vec<(Holder, Objection)>,
 }
 
+impl Funding {
+    /// Returns the builds whose balances it lowers, if it is booked for `build`.
+    pub fn draws_on(&self, book: &BalanceBook, build: BuildId) -> BTreeSet<BuildId> {
+        let mut builds = BTreeSet::new();
+        for own in self.lines.chunk_by(|one, next| one.0 == next.0) {
+            let mut account = book.account(build, own[0].0).cloned().unwrap_or_default();
+            let before = account.balance();
+            for (_, change) in own {
+                if let Change::CarriedIn { from, .. } = change {
+                    builds.insert(*from);
+                }
+                account.note(UnixMs::default(), change.clone());
+            }
+            builds.extend((account.balance() < before).then_some(build));
+        }
+        builds
+    }
+}
+
 /// One sponsor in a manifest.
 #[derive(Default)]
 struct Demand<'m> {

@@ -120,6 +120,7 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
 pub async fn spent(
     kv: &dyn Kv,
     manifest: &Manifest,
+    lapsed_by_hand: &[(BatchId, Fen)],
     known: Option<Fen>,
 ) -> Result<Option<BTreeMap<u32, Fen>>, RefundError> {
     let tag = manifest.build.tag();
@@ -129,7 +130,9 @@ pub async fn spent(
     for batch in manifest.batches.iter().filter(|batch| !batch.amount_fen.is_zero()) {
         let Some(refunded) = found.refunded(tag, batch.batch) else { return Ok(None) };
         let rest = u64::try_from(refunded).ok().and_then(|fen| batch.amount_fen.checked_sub(Fen::new(fen)));
-        kept.push((batch, rest.ok_or_else(inconsistent)?));
+        let lapsed =
+            lapsed_by_hand.iter().find(|(id, _)| *id == batch.batch).map_or(Fen::ZERO, |(_, fen)| *fen);
+        kept.push((batch, rest.and_then(|fen| fen.checked_sub(lapsed)).ok_or_else(inconsistent)?));
     }
     let lapsed = store::sums(kv, manifest.build).await.map_err(unreadable_purse)?.lapsed;
     let in_all = money::sum(kept.iter().map(|(_, fen)| *fen)).and_then(|fen| fen.checked_sub(lapsed));

@@ -15,8 +15,8 @@ use kvsvr::api::Kv;
 use payment::balance::booking::{Refusal, line_of};
 use payment::balance::{self, Accounts, BalanceBook, Entry, funding};
 use payment::cash::{CashBook, Fact, RefundPart};
-use payment::deletion;
 use payment::refund::Statement;
+use payment::{deletion, unchecked};
 use ticket::id::BuildId;
 use ticket::manifest::Manifest;
 use ticket::money::Fen;
@@ -147,7 +147,11 @@ impl Treasurer {
             }
         };
         let (_, change) = line_of(&fact).expect("it is about a sponsor");
-        Ok((fact, account.takes(&change).map_err(refuse)?))
+        let verdict = match unchecked::read(kv, build).await? {
+            Some(_) => account.takes_after_restore(&change),
+            None => account.takes(&change),
+        };
+        Ok((fact, verdict.map_err(refuse)?))
     }
 
     /// Writes the cluster's entries to the backup store.

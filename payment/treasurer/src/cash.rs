@@ -22,6 +22,7 @@ use ticket::money::Fen;
 use crate::balances::SponsorBooking;
 use crate::build::BuildDir;
 use crate::release::Treasurer;
+use crate::restore_check::Evidence;
 use crate::revision::{Revision, RevisionPlan};
 
 const FILE: &str = "payouts/cash.json";
@@ -38,11 +39,15 @@ pub enum Booking {
     /// The event is to be paid as the cluster pays now.
     Reroute,
     PaidByHand,
+    /// The money that the lists for paying by hand still hold goes back to the sponsors.
+    HandLapse,
     OfSponsor {
         sponsor_id: u32,
         booking: SponsorBooking,
         reference: String,
     },
+    /// The books have every payment from before the last restore.
+    Check(Evidence),
 }
 
 /// An entry that has changed nothing yet.
@@ -114,12 +119,19 @@ impl Treasurer {
             let (fact, is_new) = self.plan_for_sponsor(*sponsor_id, *booking, reference).await?;
             return Ok(BookingPlan { fact, is_new, revises_terms: false });
         }
+        if let Booking::Check(evidence) = booking {
+            let (fact, is_new) = self.plan_check(connected, evidence).await?;
+            return Ok(BookingPlan { fact, is_new, revises_terms: false });
+        }
         self.money().active_event().await?;
         let in_cluster = CashBook::read(kv, build).await?;
         if matches!(booking, Booking::Reroute) {
             return self.plan_reroute(connected, &in_cluster, &self.cash_book().await?).await;
         }
-        let fact = Fact::PaidByHand { fen: self.credited_for_hand().await? };
+        let fact = match booking {
+            Booking::HandLapse => self.plan_hand_lapse(connected).await?,
+            _ => self.plan_paid_by_hand(&in_cluster).await?,
+        };
         Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact, revises_terms: false })
     }
 
@@ -151,8 +163,8 @@ impl Treasurer {
         })
     }
 
-    /// Returns the money that finance has to pay by hand.
-    async fn credited_for_hand(&self) -> Result<Fen> {
+    /// Returns the credited money of an event that finance pays by hand.
+    pub(crate) async fn credited_for_hand(&self) -> Result<Fen> {
         let title = self.build().title();
         if self.terms_in_force().await?.is_some() {
             let message = format!("hongbao pays the winners of event {title}: see `hongbao payout status`");
@@ -186,12 +198,16 @@ impl Treasurer {
                     self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;
                 booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
             }
-            match plan.fact.refund_part() {
-                Some(_) => self.copy_balances(connected).await,
-                None => self.copy_cash_book().await,
+            match &plan.fact {
+                // The next restore needs a check of its own.
+                Fact::Checked(_) => Ok(()),
+                fact if fact.refund_part().is_some() => self.copy_balances(connected).await,
+                _ => self.copy_cash_book().await,
             }
         };
-        if deletion::read(&*self.money().sources().kv, self.build().manifest.build).await?.is_some() {
+        let is_deleted =
+            deletion::read(&*self.money().sources().kv, self.build().manifest.build).await?.is_some();
+        if is_deleted || matches!(plan.fact, Fact::Checked(_)) {
             return Box::pin(work).await;
         }
         let description = format!("the entry {} in the cash book", plan.fact.name());

@@ -314,8 +314,6 @@ impl Run<'_> {
             log: &survey.log,
             stated: self.stated.filter(|_| account.has_payouts),
             doubts_plan: account.plan_doubt.is_some(),
-            needs_bank_files: account.needs_bank_files,
-            accept_loss: self.options.accept_loss,
         }
     }
 
@@ -455,12 +453,10 @@ impl Run<'_> {
         if self.restored.is_behind() {
             closures::repeat(self.connected, self.id(), survey.log.has_refund).await?;
         }
-        let may_lack_bank_files = self.situation(survey, account).may_lack_bank_files();
         let step = CatchUpStep::Finish {
             is_plan_in_doubt: account.plan_doubt.is_some(),
             is_vouched,
             has_unanswered,
-            may_lack_bank_files,
         };
         account.restored = Some(nodes::take(self.connected, self.id(), &step).await?);
         Ok(())

@@ -10,6 +10,7 @@ pub mod amend;
 pub mod archive;
 pub mod balances;
 pub mod build;
+pub mod by_hand;
 pub mod cash;
 pub mod catch_up;
 pub mod deletion;
@@ -18,6 +19,7 @@ pub mod lifecycle;
 pub mod money;
 pub mod payout;
 pub mod release;
+pub mod restore_check;
 pub mod revision;
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ pub struct SeenCash {
     pub tax_returns: BTreeMap<String, TaxReturn>,
     /// Users who were held when money lapsed.
     pub held_at_lapse: BTreeSet<Login>,
+    /// The numbers of the lists that finance has paid by hand.
+    pub paid_lists: BTreeSet<u32>,
     /// True once the advice has led to the event's deletion.
     pub has_ended: bool,
 }

@@ -145,6 +145,12 @@ fn advice_never_pays_again_whom_finance_has_paid_by_hand() {
 }
 
 #[test]
+fn held_winners_are_on_no_list_until_they_are_freed_and_the_rest_lapses() {
+    let summary = play("advised,by-hand,win,hold,late,advice,day,advice,unhold");
+    assert!(advised(&summary).contains(&"payout-lapse"), "{summary}");
+}
+
+#[test]
 fn a_hold_carries_over_to_the_next_event_through_a_restore_until_it_is_lifted() {
     play("snapshot,hold,restore,next-event,win,release,unhold");
 }

@@ -39,6 +39,7 @@ fn the_javascript_client_reopens_what_a_restore_has_lost_and_its_users_are_paid_
         app.run(&company.cluster, "recover");
     }
     company.insists(RESUME_PAYOUTS).expect(0);
+    company.check_restored();
     company.insists(&format!("{FINISH} --accept incomplete --reason restored")).expect(0);
     company.check_paid_except(&[]);
 }

@@ -77,6 +77,7 @@ fn an_event_that_is_restored_from_bucket_and_key_alone_ends_with_each_wallet_and
     assert_eq!(company.payouts("held_fen"), held_fen);
 
     company.insists("payout unhold bot --build BUILD --reason appeal --yes").expect(0);
+    company.check_restored();
     company.insists(FINISH).says(0, &["is finished"]);
     company.check_paid_except(&[]);
     check_sponsors(&company);

@@ -459,6 +459,11 @@ impl Company {
         (into, ran)
     }
 
+    /// Confirms that the restored books lack no payment.
+    pub fn check_restored(&self) {
+        self.insists(&format!("{} --build BUILD", tests::CHECK_RESTORED)).expect(0);
+    }
+
     pub fn start_restored(&mut self, into: TempDir) {
         self.build = into.path().join("builds/gala");
         self.lost.push(std::mem::replace(&mut self.cluster, DevCluster::up_in(into, &[])));

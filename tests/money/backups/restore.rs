@@ -146,6 +146,7 @@ fn a_restore_knows_the_bank_files_of_a_second_copy_of_the_build_directory() {
     company.lose_everything();
     company.restore(&snapshot);
     company.insists(RESUME_PAYOUTS).expect(0);
+    company.check_restored();
     company.check_bank_has_paid("mei");
 }
 
@@ -165,6 +166,7 @@ fn a_restore_keeps_the_tickets_of_a_refunded_event_void() {
     assert_eq!(account["was_refunded"], true, "{account}");
     company.check_void(&token, &ticket);
     company.insists(RESUME_PAYOUTS).expect(0);
+    company.check_restored();
     assert_eq!(company.json(FINISH)["totals"]["refunded_fen"], refunded_fen);
     company.check_paid_except(&[]);
 }

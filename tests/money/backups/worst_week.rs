@@ -56,6 +56,7 @@ fn after_a_restore_from_before_the_amendment_the_event_goes_on_and_each_wallet_i
         let opened = win(&mut company, user);
         assert!(![&paid.packet, &unreleased.packet].contains(&&opened.packet), "{opened:?} is issued twice");
     }
+    company.check_restored();
     // The end of the journals was on the lost disks.
     let finished = company.json(&format!("{FINISH} --accept incomplete --reason restored"));
     company.check_paid_except(&[]);

@@ -186,6 +186,7 @@ fn the_page_leads_from_empty_machines_to_a_paid_packet_and_no_change_loses_a_fen
     check_treasury_serves_its_office(&operator);
     let build = "--build restored/builds/demo";
     operator.agree(&format!("payout resume {build}"));
+    operator.agree(&format!("money check {build} --accept-loss --reason newest"));
     // The nodes have died in the middle of a slot.
     operator.agree(&format!(
         "event finish {build} --out closing --grace 0 --accept incomplete --reason restored"

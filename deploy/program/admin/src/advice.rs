@@ -57,6 +57,7 @@ commands! {
     EventDelete = "event delete",
     EventFinish = "event finish",
     MoneyCatchUp = "money catch-up",
+    MoneyCheck = "money check",
     PayoutClose = "payout close",
     PayoutExport = "payout export",
     PayoutExtend = "payout extend",

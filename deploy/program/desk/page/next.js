@@ -78,10 +78,12 @@ function ofRunning({ state, start_ms, end_ms, now_ms, timezone }) {
  * @param {Standing['remains']} remains
  * @returns {Next}
  */
-function ofRefunded({ unreleased_fen, to_pay_by_hand_fen, to_transfer_fen }) {
+function ofRefunded({ unreleased_fen, to_pay_by_hand_fen, held_by_hand_fen, to_transfer_fen, is_unchecked }) {
+  if (is_unchecked) return { key: 'unchecked', who: 'operator', values: [] };
   if (to_pay_by_hand_fen > 0) return { key: 'by_hand', who: 'finance', values: [money(to_pay_by_hand_fen)], ask: 'paid_by_hand' };
   if (unreleased_fen > 0) return { key: 'unreleased', who: 'operator', values: [money(unreleased_fen)] };
   if (to_transfer_fen > 0) return { key: 'transfer', who: 'finance', values: [money(to_transfer_fen)], link: ['refunds', '#progress'] };
+  if (held_by_hand_fen > 0) return { key: 'held_by_hand', who: 'operator', values: [money(held_by_hand_fen)] };
   return { key: 'done', who: 'nobody', values: [], link: ['prepare_next', '#prepare'] };
 }
 

@@ -181,7 +181,7 @@ fn action_of(Dossier { wish, sketch, preview, .. }: &Dossier, follows: bool) -> 
             match field(preview, "entry")? {
                 Fact::Transferred(part) => Action::Transferred { build, part },
                 Fact::TakenBack(part) => Action::TakeBack { build, part },
-                Fact::PaidByHand { fen } => Action::PaidByHand { build, fen },
+                Fact::PaidByHand { fen, .. } => Action::PaidByHand { build, fen },
                 _ => return Err(nothing("the cash book needs no such entry")),
             }
         }

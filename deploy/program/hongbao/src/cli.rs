@@ -42,6 +42,7 @@ mod session;
 mod slot;
 mod snapshot;
 mod sponsor;
+mod statement_files;
 mod status;
 mod tls;
 pub mod token;

@@ -16,7 +16,7 @@ use admin::money::deletion::{BALANCE, DAILY_LIMIT, Deletable, DeleteOutcome, Del
 use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::archive::Summary;
-use payment::cash::CashBook;
+use payment::cash::{CashBook, by_hand};
 use payment::deletion::{self, DeletionRecord, Totals};
 use ticket::control::FORMAT;
 use ticket::id::BuildId;
@@ -91,7 +91,10 @@ pub(crate) async fn delete(
         books.follow(build).await?;
     }
     let Summary { event, mut totals, settled, .. } = summary;
-    totals.paid = CashBook::read(kv, build).await?.paid_by_hand().unwrap_or(totals.paid);
+    let cash = CashBook::read(kv, build).await?;
+    if let Some(paid) = cash.paid_by_hand() {
+        totals = Totals { paid, lapsed: by_hand::total(cash.lapsed_by_hand()), ..totals };
+    }
     let archive = request.archive.id();
     let change = format!("event {event} (build {build}): ended -> deleted, with archive {archive}");
     let by = by.to_owned();

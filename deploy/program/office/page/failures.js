@@ -84,6 +84,7 @@ export const FAILURE_WORDS = {
   'error.exceeds_due': ['Only {0} is due to this sponsor. Check the amount.', '该赞助商的应退金额只有 {0}，请核对金额。'],
   'error.uncovered': ['A sponsor’s deposits lack {0}. List the missing payment on the sheet “deposits”, or lower the budget.', '某赞助商的到账金额还差 {0}。请在“到账记录”表中补登，或调低预算。'],
   'error.deposits_needed': ['It is unclear whether a sponsor has paid {0}. List the payments on the sheet “deposits”.', '无法判断赞助商的 {0} 是否实际到账。请在“到账记录”表中列出各笔款项。'],
+  'error.unchecked': ['The cluster was restored from a backup. First compare its books with the bank’s statement, together with an operator.', '集群曾从备份恢复，请先与运维一起按银行对账单核对账目。'],
   'error.behind': ['The cluster was restored from a backup, and an operator has to bring the books up to date first.', '集群刚从备份恢复，需要运维先完成补账。'],
   'error.back_end_silent': ['The payment provider does not answer. Try again later.', '付款渠道暂无应答，请稍后重试。'],
 };

@@ -1,8 +1,11 @@
 //! The ledger's transactions that come from the cash book. Each has the day on which it was booked.
 
+use std::collections::BTreeMap;
+
 use jiff::civil::Date;
 use payment::balance::{Movement, MovementKind};
-use payment::cash::Fact;
+use payment::cash::by_hand::LAPSE_NAME;
+use ticket::id::BatchId;
 use ticket::money::Fen;
 
 use super::Journal;
@@ -18,19 +21,28 @@ pub(super) fn net_movement(source: &Source) -> i128 {
 
 impl Journal<'_> {
     pub(super) fn add_paid_by_hand(&mut self) -> Result<()> {
-        for entry in self.source.cash.entries() {
-            let Fact::PaidByHand { fen } = entry.fact else { continue };
+        let source = self.source;
+        for (entry, mut rest, held) in source.cash.hand_payments() {
             let date = self.date(entry.booked_ms)?;
-            let batches = self.source.manifest.batches.iter();
-            let parts: Vec<_> =
-                batches.map(|batch| Transaction::sum(date, Kind::Paid, batch.batch, Fen::ZERO)).collect();
-            let rest = self.divide(fen, &parts)?;
+            let held: BTreeMap<BatchId, Fen> = held.iter().copied().collect();
+            for batch in source.manifest.batches.iter().map(|batch| batch.batch) {
+                let owed = self.owed(Account::Winners(batch), Date::MAX);
+                let payable = owed.checked_sub(held.get(&batch).copied().unwrap_or_default());
+                let amount = rest.min(payable.unwrap_or_default());
+                rest = rest.checked_sub(amount).expect("it is the lesser");
+                self.add(Transaction::sum(date, Kind::Paid, batch, amount))?;
+            }
             if !rest.is_zero() {
                 return Err(damaged(format!(
                     "the cash book has {rest} yuan more as paid than the books owe; after a restore, finish the event \
                      again"
                 )));
             }
+        }
+        let Some(lapse) = source.cash.get(LAPSE_NAME) else { return Ok(()) };
+        let date = self.date(lapse.booked_ms)?;
+        for (batch, fen) in source.cash.lapsed_by_hand() {
+            self.add(Transaction::sum(date, Kind::Lapsed, *batch, *fen))?;
         }
         Ok(())
     }

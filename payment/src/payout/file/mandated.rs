@@ -13,7 +13,7 @@ use world::UnixMs;
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
 use crate::payout::mandate::{self, Mandate, MandateError, Pause, Terms};
-use crate::payout::purse::{NoteKind, Order, Purse};
+use crate::payout::purse::{NoteKind, Purse};
 use crate::payout::store::{self, Purses, StoreError};
 use crate::restored::{self, Restored};
 
@@ -139,21 +139,6 @@ impl<'a> MandatedPurses<'a> {
 
     pub(super) fn may_lack_payments(&self, purse: &Purse) -> bool {
         self.restored.as_ref().is_some_and(|restored| restored.may_lack_payments(purse))
-    }
-
-    /// Returns true if a restore may have lost exports, and no bank's file from after the snapshot is booked.
-    pub async fn awaits_bank_files(&self) -> Result<bool, FileError> {
-        let Some(restored) = self.restored.as_ref().filter(|restored| restored.may_lack_bank_files) else {
-            return Ok(false);
-        };
-        let is_later = |order: &Order| order.by_file && order.made_ms > restored.saved_ms;
-        let mut purses = self.purses();
-        while let Some(page) = purses.next_page().await? {
-            if page.iter().flat_map(|purse| &purse.orders).any(is_later) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     pub(super) fn check_deadline(&self) -> Result<(), FileError> {

@@ -109,6 +109,12 @@ impl Statement {
         self.build
     }
 
+    /// Returns the earliest beginning and the latest end that any of its files is known to have.
+    pub fn reach(&self) -> (Option<UnixMs>, Option<UnixMs>) {
+        let files = || self.figures.files.iter();
+        (files().filter_map(|file| file.from_ms).min(), files().filter_map(|file| file.until_ms).max())
+    }
+
     pub fn file(&mut self, name: Arc<str>) -> FileReader<'_> {
         FileReader { earlier: self.movements.len(), statement: self, name, lines: 0, days: None }
     }

@@ -19,8 +19,6 @@ pub(super) enum Work {
     BookStatement,
     /// An earlier run could not tell which plan was in force, and this one can.
     ConfirmPlan,
-    /// Treasurers go on without files that may have gone to a bank.
-    WaiveBankFiles,
     /// A payer has found that the back end disagrees with a purse.
     RepairPurse,
 }
@@ -33,9 +31,6 @@ pub(super) struct Situation<'a> {
     pub stated: Option<&'a StatedPayments>,
     /// True if this run cannot tell which plan was in force.
     pub doubts_plan: bool,
-    /// True if this run has found that the log may lack files which went to a bank.
-    pub needs_bank_files: bool,
-    pub accept_loss: bool,
 }
 
 impl Situation<'_> {
@@ -47,27 +42,15 @@ impl Situation<'_> {
             (Work::ReplayLog, log.missing.count > 0 || log.lost_opens > 0 || log.has_newer_orders),
             (Work::BookStatement, self.stated.is_some()),
             (Work::ConfirmPlan, restored.is_plan_in_doubt && !self.doubts_plan),
-            (Work::WaiveBankFiles, restored.may_lack_bank_files && self.accept_loss),
             (Work::RepairPurse, log.has_stopped_purse),
         ];
         conditions.into_iter().filter(|(_, is_due)| *is_due).map(|(work, _)| work).collect()
-    }
-
-    /// Returns true if the books may still lack a bank's files after this run.
-    pub fn may_lack_bank_files(&self) -> bool {
-        let is_first_run = self.restored.is_behind();
-        let lacked_files = self.restored.may_lack_bank_files || (is_first_run && self.needs_bank_files);
-        let has_results = self.stated.is_some_and(|stated| !stated.is_empty());
-        lacked_files && !has_results && !self.accept_loss
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use ticket::id::{BuildId, UserId};
-    use ticket::user::Login;
+    use ticket::id::BuildId;
     use world::UnixMs;
 
     use super::*;
@@ -78,8 +61,6 @@ mod tests {
         log: LogSurvey,
         stated: Option<StatedPayments>,
         doubts_plan: bool,
-        needs_bank_files: bool,
-        accept_loss: bool,
     }
 
     impl Case {
@@ -98,14 +79,7 @@ mod tests {
                 may_lack_bank_files: false,
                 paused: None,
             };
-            let mut case = Case {
-                restored,
-                log: LogSurvey::default(),
-                stated: None,
-                doubts_plan: false,
-                needs_bank_files: false,
-                accept_loss: false,
-            };
+            let mut case = Case { restored, log: LogSurvey::default(), stated: None, doubts_plan: false };
             change(&mut case);
             case
         }
@@ -116,8 +90,6 @@ mod tests {
                 log: &self.log,
                 stated: self.stated.as_ref(),
                 doubts_plan: self.doubts_plan,
-                needs_bank_files: self.needs_bank_files,
-                accept_loss: self.accept_loss,
             }
         }
     }
@@ -129,7 +101,6 @@ mod tests {
     #[test]
     fn a_build_that_has_caught_up_needs_no_work() {
         assert_eq!(work(|_| {}), []);
-        assert_eq!(work(|case| case.accept_loss = true), []);
     }
 
     #[test]
@@ -152,32 +123,5 @@ mod tests {
         assert_eq!(case.situation().work(), [Work::ConfirmPlan]);
         case.doubts_plan = true;
         assert_eq!(case.situation().work(), []);
-    }
-
-    #[test]
-    fn bank_files_are_waived_only_if_treasurers_accept_the_loss() {
-        let mut case = Case::caught_up(|case| case.restored.may_lack_bank_files = true);
-        assert_eq!(case.situation().work(), []);
-        assert!(case.situation().may_lack_bank_files());
-        case.accept_loss = true;
-        assert_eq!(case.situation().work(), [Work::WaiveBankFiles]);
-        assert!(!case.situation().may_lack_bank_files());
-    }
-
-    #[test]
-    fn only_a_statement_with_results_replaces_bank_files() {
-        let mut case = Case::caught_up(|case| case.restored.may_lack_bank_files = true);
-        case.stated = Some(StatedPayments::new());
-        assert!(case.situation().may_lack_bank_files());
-        case.stated = Some(StatedPayments::from([(Login::Number(UserId(7)), BTreeMap::new())]));
-        assert!(!case.situation().may_lack_bank_files());
-    }
-
-    #[test]
-    fn only_the_first_run_records_that_bank_files_may_be_missing() {
-        let mut case = Case::caught_up(|case| case.needs_bank_files = true);
-        assert!(!case.situation().may_lack_bank_files());
-        case.restored.caught_up_ms = None;
-        assert!(case.situation().may_lack_bank_files());
     }
 }

@@ -179,6 +179,7 @@ impl<'a> Procedure<'a> {
             if let Some(wait) = self.wait_while(options.patience, &|| self.unpaid()).await? {
                 return Ok(FinishOutcome::Waiting(wait));
             }
+            restored::check_checked(&*self.money.sources().kv, self.build.manifest.build).await?;
             if !self.money.is_refunded().await? || self.treasurer().lacks_refund_entries().await? {
                 self.step("refunding the sponsors");
                 Box::pin(self.money.refund_recorded(self.connected)).await?;
@@ -191,6 +192,9 @@ impl<'a> Procedure<'a> {
             }
             if !options.accept.contains(&FindingKind::ReleasedBeyondCredit) {
                 Box::pin(self.money.check_purses(&report)).await?;
+            }
+            if !pays && self.treasurer().pays_by_hand().await? {
+                Box::pin(self.treasurer().list_for_hand(self.connected, self.reason)).await?;
             }
             self.step("writing the archive");
             let archive =

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use admin::advice::{Command, Next};
 use admin::api::history::{EventDetails, EventSummary, Stage};
+use admin::money::restored;
+use payment::unchecked::Unchecked;
 use ticket::id::BuildId;
 use ticket::money::Fen;
 use world::UnixMs;
@@ -19,10 +21,14 @@ pub struct Remains {
     pub unreleased: Fen,
     /// Money that finance has to pay to winners, or has not booked yet.
     pub to_pay_by_hand: Fen,
+    /// Money of held winners that no list has, and the time from which it can lapse.
+    pub held_by_hand: Option<(Fen, UnixMs)>,
     /// Money that finance has to transfer to sponsors, or has not booked yet.
     pub to_transfer: Fen,
     /// The time until which payments may come back. They can be booked only while the event is kept.
     pub returns_until: Option<UnixMs>,
+    /// The mark of a restore, before whose check finance must pay and transfer nothing.
+    pub unchecked: Option<Unchecked>,
 }
 
 impl Remains {
@@ -38,6 +44,9 @@ impl Remains {
         }
         if !self.to_pay_by_hand.is_zero() || !self.to_transfer.is_zero() {
             return Command::RefundShow.of(build);
+        }
+        if let Some((_, deadline_ms)) = self.held_by_hand {
+            return Next { not_before_ms: Some(deadline_ms), ..Command::PayoutLapse.of(build) };
         }
         let delete = Command::EventDelete.of(build).with(["--archive", &archive.to_string_lossy()]);
         Next { not_before_ms: self.returns_until, ..delete }
@@ -76,6 +85,7 @@ pub fn step(
     Some(match (event.state, wait, archive) {
         (Stage::Deleted, ..) => return None,
         (Stage::Paused, ..) if has_slots_left => Command::Resume.with(["--event", &id]),
+        (Stage::Refunded, None, _) if let Some(mark) = &remains.unchecked => restored::advice_for(mark),
         (_, Some(Wait::Payouts { cause, .. }), _) => cause.next(event.build),
         (Stage::Refunded, None, Some(archive)) => remains.step(event.build, archive),
         (Stage::Deleting, _, Some(archive)) => delete.with(["--archive", &archive.to_string_lossy()]),

@@ -7,15 +7,17 @@ use admin::money::balances::due_to_sponsors;
 use admin::money::payout::{self, PayoutsReport};
 use kvsvr::api::Kv;
 use payment::cash::Way;
+use payment::cash::by_hand::total;
 use payment::payout::settings::Settings;
+use payment::unchecked;
 use ticket::id::BuildId;
 
 use super::next::Remains;
 use super::wait::{Unpaid, Wait};
 use crate::build::BuildDir;
-use crate::cash;
 use crate::payout::bank_files::has_unsent_orders;
 use crate::payout::overdue::Overdue;
+use crate::{by_hand, cash};
 
 /// Reads what an event's payouts wait for, and what is left to do after its refund. `directory` has the entries of
 /// the cash book that a restore has lost.
@@ -77,15 +79,19 @@ pub async fn remains(
     let book = cash::read(kv, directory).await?;
     let totals = [event.funds.credited_fen, event.funds.refunded_fen, event.paid.lapsed_fen];
     let to_transfer = due_to_sponsors(kv, event.build, totals, &book).await?;
-    let mut remains = Remains { to_transfer, ..Remains::default() };
+    let unchecked = unchecked::read(kv, event.build).await?;
+    let mut remains = Remains { to_transfer, unchecked, ..Remains::default() };
     match report.of_build(event.build) {
         Some(payouts) => {
             remains.unreleased = payout::unreleased(connected, payouts).await?;
             remains.returns_until = Some(book.returns_until(payouts.mandate.terms().deadline_ms));
         }
-        None if book.paid_by_hand().is_some() => {}
         None if matches!(book.way(), Some(Way::Through(_))) => remains.unreleased = event.funds.credited_fen,
-        None => remains.to_pay_by_hand = event.funds.credited_fen,
+        None => {
+            remains.to_pay_by_hand = book.to_pay_by_hand(event.funds.credited_fen);
+            let held = book.holding_list().map(|list| total(&list.held_fen));
+            remains.held_by_hand = held.zip(by_hand::deadline(&book));
+        }
     }
     Ok(remains)
 }

@@ -12,7 +12,7 @@ use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::event;
 use admin::money::refund_error;
-use admin::money::restored::check_caught_up;
+use admin::money::restored::check_checked;
 use admin::security::journal::End;
 use admin::security::people::MoneyStep;
 use admin::text::{finish_hint, local_time, title_of};
@@ -76,7 +76,7 @@ impl Money {
 
     /// Makes the checks of [`Money::refund`], and returns what it would give back; `None` if all is refunded.
     pub async fn plan_refund(&self) -> Result<Option<Fen>> {
-        check_caught_up(&*self.sources.kv, self.manifest().build).await?;
+        check_checked(&*self.sources.kv, self.manifest().build).await?;
         if self.is_refunded().await? {
             return Ok(None);
         }
@@ -107,7 +107,7 @@ impl Money {
     /// Returns the refunded fen. A repeat pays nothing more. `Refused` if it is too early; the event's state
     /// is then unchanged.
     pub async fn refund(&self, connected: &Connected) -> Result<u64> {
-        check_caught_up(&*self.sources.kv, self.manifest().build).await?;
+        check_checked(&*self.sources.kv, self.manifest().build).await?;
         let mut ended = self.active_event().await?;
         if ended.state != EventState::Ended {
             // Before a second treasurer is asked: an approval is of no use yet.

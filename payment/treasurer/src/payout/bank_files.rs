@@ -229,6 +229,7 @@ impl PayoutSession<'_> {
     /// Returns the bank file with this number, and its path: `out`, with the file's extension if it has none. It checks
     /// that the file can be written there, and changes nothing.
     pub async fn plan_export_again(&self, number: u32, out: &Path) -> Result<(BankFile, PathBuf)> {
+        self.check_bank_files().await?;
         let book = self.treasurer.cash_book().await?;
         let last = book.bank_files().last().map_or(0, |file| file.number);
         let file = book.bank_files().find(|file| file.number == number);

@@ -22,7 +22,7 @@ use data_encoding::HEXLOWER;
 use futures_util::future::{BoxFuture, try_join_all};
 use http::Method;
 use kvsvr::api::Kv;
-use payment::cash::{CashBook, Way};
+use payment::cash::CashBook;
 use payment::payout::file::LeftOut;
 use payment::payout::id::PurseId;
 use payment::payout::log::{Reach, Reviews, SweptReviews};
@@ -119,12 +119,10 @@ impl Holds<'_> {
     }
 
     async fn check(&self, step: HoldStep) -> Result<()> {
-        let configured = self.connected.cluster.payout.as_ref().map(|settings| settings.backend);
-        let way = CashBook::read(self.kv, self.id()).await?.way().unwrap_or(Way::of(configured));
-        // Lasting holds also concern other events, and a hold that is lifted may be an earlier event's.
-        if way == Way::ByHand && !matches!(step, HoldStep::Hold(Reach::Lasting) | HoldStep::Lift) {
-            let message = "this event was launched without a table [payout], so hongbao pays nobody and a hold \
-                           would stop nothing: leave these users out where you pay";
+        let is_too_late = CashBook::read(self.kv, self.id()).await?.is_handed_over();
+        // Lasting holds also concern other events.
+        if is_too_late && !matches!(step, HoldStep::Hold(Reach::Lasting) | HoldStep::Lift) {
+            let message = "finance has this event's list for paying by hand, so a hold would stop nothing: tell finance";
             return Err(OpError::new(ErrorKind::Invalid, message));
         }
         check_build(self.kv, self.id()).await

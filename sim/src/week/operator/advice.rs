@@ -158,10 +158,13 @@ impl Operator {
                     .await?;
             }
             Command::PayoutClose => drop(self.close_orders(number).boxed_local().await?),
+            Command::PayoutLapse if remains.held_by_hand.is_some() => {
+                self.lapse_by_hand(number).boxed_local().await?
+            }
             Command::PayoutLapse => drop(self.lapse(number).boxed_local().await?),
             Command::PayoutReroute => self.book_cash(number, &Booking::Reroute).boxed_local().await?,
             Command::RefundShow => {
-                if !remains.to_pay_by_hand.is_zero() {
+                if !remains.to_pay_by_hand.is_zero() || remains.held_by_hand.is_some() {
                     self.pay_by_hand(number).await?;
                     self.book_cash(number, &Booking::PaidByHand).await?;
                 }

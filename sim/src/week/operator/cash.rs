@@ -2,30 +2,28 @@
 //!
 //! Invariant: sponsors pay what their budget's rows add up to. Finance pays and files what its files say.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::text::timezone;
 use finance::error::FinanceError;
 use finance::source::Source;
 use finance::sponsor::register::Register;
 use finance::sponsor::{self, Statement};
-use finance::tax;
+use finance::{hand_list, tax};
 use payment::cash::Way;
 use payment::payout::id::PurseId;
 use payment::payout::settings::DAY;
-use payment::winners::Winners;
+use payment::unchecked;
 use ticket::campaign::TaxRate;
-use ticket::money::Fen;
-use ticket::user::Login;
 use ticket::view_counts::ViewCounts;
 use treasurer::balances::{self, SponsorBooking};
 use treasurer::cash::{self, Booking};
+use treasurer::restore_check::Evidence;
 use world::text::Language;
 
-use super::{Done, Operator, Phase, REASON, skip_to};
+use super::{Done, Operator, Phase, REASON, broken, skip_to};
 use crate::env::time;
 use crate::history::cash::{TAX_HUNDREDTHS_OF_PERCENT, TaxReturn};
 use crate::history::week::PaidBy;
@@ -96,24 +94,47 @@ impl Operator {
         Ok(statements)
     }
 
-    /// Pays the list of winners, unless finance remembers that it has.
+    /// Pays the open list, unless finance remembers that it has paid that number.
     pub(super) async fn pay_by_hand(&self, number: usize) -> Result<()> {
         let build = self.dir(number).manifest.build;
-        if self.outside().history.paid(|paid| paid.by == PaidBy::Hand && paid.id.purse.tag == build.tag()) > 0
-        {
+        let read = async |source: &Source| match source.cash.open_hand_list() {
+            Some(list) => Ok(Some((list.number, hand_list::payees(source, list).await.map_err(unread)?))),
+            None => Ok(None),
+        };
+        let Some((list, payees)) = self.export_with(number, read).await? else { return Ok(()) };
+        if !self.seen(number).cash.paid_lists.insert(list) {
             return Ok(());
         }
-        let list = async |source: &Source| {
-            let mut winners =
-                Winners::begin(&*source.kv, &*source.queue, &source.manifest).await.map_err(unread)?;
-            let mut won: BTreeMap<Login, u64> = BTreeMap::new();
-            while let Some(rows) = winners.next_page().await.map_err(unread)? {
-                rows.iter().for_each(|row| *won.entry(row.login()).or_default() += row.amount.get());
+        for (user, fen) in payees {
+            self.outside().pay(PaidBy::Hand, PurseId::of(build, &user).order(0), user, fen);
+        }
+        Ok(())
+    }
+
+    /// Runs `payout lapse` for an event that is paid by hand.
+    pub(super) async fn lapse_by_hand(&self, number: usize) -> Result<()> {
+        self.book_cash(number, &Booking::HandLapse).await?;
+        let (held, _) = self.held_and_free(number);
+        self.seen(number).cash.held_at_lapse.extend(held);
+        Ok(())
+    }
+
+    /// Runs `money check` for each event. The treasurers know that the bank has paid nothing that the store lacks.
+    pub(super) async fn check_restored(&self) -> Result<()> {
+        for number in 0..self.events.len() {
+            let treasurer = self.treasurer(self.dir(number))?;
+            let kv = &*treasurer.money().sources().kv;
+            let build = self.dir(number).manifest.build;
+            if self.command(async |_| Ok(unchecked::read(kv, build).await?)).await?.is_none() {
+                continue;
             }
-            Ok(won)
-        };
-        for (user, fen) in self.export_with(number, list).await? {
-            self.outside().pay(PaidBy::Hand, PurseId::of(build, &user).order(0), user, Fen::new(fen));
+            match self.book_cash(number, &Booking::Check(Evidence::default())).await {
+                Err(refusal) if matches!(refusal.reason(), Some(Reason::Unchecked { .. })) => {}
+                Err(failure) => return Err(failure),
+                Ok(()) => return broken(format!("build {build} counts as checked without a statement")),
+            }
+            self.book_cash(number, &Booking::Check(Evidence { accepts_loss: true, ..Evidence::default() }))
+                .await?;
         }
         Ok(())
     }

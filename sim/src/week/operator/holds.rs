@@ -116,7 +116,7 @@ impl Operator {
     }
 
     fn can_hold(&self, number: usize) -> bool {
-        self.events[number].phase < Phase::Finished && self.events[number].backend.is_some()
+        self.events[number].phase < Phase::Finished && self.seen(number).cash.paid_lists.is_empty()
     }
 
     pub(super) async fn hold_lasting(&mut self, number: usize) -> Done {
@@ -142,7 +142,7 @@ impl Operator {
         let applies = |other: &usize| match reach {
             Reach::ThisEvent => *other == number,
             Reach::Onward => *other >= number,
-            Reach::Lasting => self.can_hold(*other),
+            Reach::Lasting => self.events[*other].phase < Phase::Finished,
         };
         for other in (0..self.events.len()).filter(applies) {
             self.attempt_holds(other, users);

@@ -170,6 +170,7 @@ impl Operator {
         self.cluster.treasurers = old_cluster.treasurers;
         self.restart(&self.cluster).await?;
         self.start_treasury();
+        self.check_restored().boxed_local().await?;
         self.resume_restored().boxed_local().await?;
         self.await_predecessor().boxed_local().await?;
         Ok(Some(format!("from the snapshot of {begun_ms} ms")))

@@ -209,12 +209,17 @@ impl Controls {
 
 /// Returns true once the payout log may have holds that carry over. Until then only snapshots keep them.
 async fn logs_carried_holds(kv: &dyn Kv) -> Result<bool> {
+    has_level(kv, CARRIED_FROM_LEVEL).await
+}
+
+/// Returns true once all nodes have reached a level.
+pub async fn has_level(kv: &dyn Kv, level: u32) -> Result<bool> {
     #[derive(Deserialize)]
     struct Stored {
         level: u32,
     }
     let stored = records::get::<Stored>(kv, LEVEL_KEY).await?;
-    Ok(stored.is_some_and(|stored| stored.record.level >= CARRIED_FROM_LEVEL))
+    Ok(stored.is_some_and(|stored| stored.record.level >= level))
 }
 
 async fn sweep_holds(store: &Store, kv: &dyn Kv) -> Result<()> {

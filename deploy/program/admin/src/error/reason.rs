@@ -212,6 +212,17 @@ pub enum Reason {
     Behind {
         build: BuildId,
     },
+    /// The build was restored, and nobody has compared it with a statement of this time.
+    Unchecked {
+        build: BuildId,
+        since_ms: UnixMs,
+        until_ms: UnixMs,
+    },
+    /// A statement has payments that the books lack.
+    PaymentsUnbooked {
+        count: u64,
+        fen: Fen,
+    },
     /// The build may have been amended after the snapshot.
     PlanInDoubt {
         build: BuildId,

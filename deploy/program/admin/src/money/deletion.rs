@@ -10,7 +10,8 @@ use access::records;
 use kvsvr::api::Kv;
 use payment::archive::balances::Balances;
 use payment::archive::{SignedSummary, Summary};
-use payment::cash::CashBook;
+use payment::balance::total;
+use payment::cash::{CashBook, by_hand};
 use payment::deletion;
 use payment::payout::mandate::{Mandate, mandate_key};
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,7 @@ use crate::advice::{Command, Next};
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, OpError, Reason, Result};
 use crate::money::balances::due_to_sponsors;
-use crate::money::restored::check_caught_up;
+use crate::money::restored::{check_caught_up, check_checked};
 use crate::text::{finish_hint, local_time, title_of};
 
 /// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
@@ -116,6 +117,7 @@ impl DeleteRequest {
     pub async fn check(&self, kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<Deletable> {
         let summary = self.archive.open()?;
         let Refunded { record, balances } = Refunded::read(kv, build).await?;
+        check_checked(kv, build).await?;
         let event = record.as_ref().map_or_else(|| summary.event.clone(), title_of);
         let timezone = record.as_ref().map(|event| event.timezone.clone()).unwrap_or_default();
         let is_signed =
@@ -139,7 +141,7 @@ impl DeleteRequest {
                 .advising(Command::EventArchive.of(build)));
         }
         let cash = CashBook::read(kv, build).await?;
-        let by_hand = cash.paid_by_hand().unwrap_or_default();
+        let by_hand = total([cash.paid_by_hand().unwrap_or_default(), by_hand::total(cash.lapsed_by_hand())]);
         let unreleased = balances.unreleased().checked_sub(by_hand).unwrap_or_default();
         if !unreleased.is_zero() {
             self.check_unreleased(kv, &summary, &event, unreleased, now).await?;
@@ -167,9 +169,8 @@ impl DeleteRequest {
         (balances, cash): (&Balances, &CashBook),
         now: UnixMs,
     ) -> Result<()> {
-        let due =
-            due_to_sponsors(kv, build, [balances.credited, balances.refunded, balances.payouts.lapsed], cash)
-                .await?;
+        let lapsed = total([balances.payouts.lapsed, by_hand::total(cash.lapsed_by_hand())]);
+        let due = due_to_sponsors(kv, build, [balances.credited, balances.refunded, lapsed], cash).await?;
         if !due.is_zero() && !self.accept.contains(BALANCE) {
             let message = format!(
                 "{due} yuan of event {event} are not booked as transferred to its sponsors: see `hongbao refund \
@@ -206,6 +207,10 @@ impl DeleteRequest {
         let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
         if !self.accept.contains(UNRELEASED) {
             let fix = match mandate {
+                None if CashBook::read(kv, build).await?.holding_list().is_some() => {
+                    "Book each paid list with `hongbao payout by-hand`, and return the money of held winners to the \
+                     sponsors with `hongbao payout lapse`."
+                }
                 None => {
                     "If finance has paid them, book that with `hongbao payout by-hand`; if not, pay them with \
                          `hongbao reconcile run --release`."

@@ -1,6 +1,7 @@
 //! The guards of a restored cluster, and the admin API by which it catches up.
 //!
-//! Invariant: a build that is behind issues no packet, and none of its money leaves or returns to a sponsor.
+//! Invariants: a build that is behind issues no packet, and none of its money leaves or returns to a sponsor. Until it
+//! is checked too, only payers move its money.
 //!
 //! Not here: the procedure (`catch_up.rs`).
 
@@ -8,11 +9,15 @@ use std::collections::BTreeSet;
 
 use access::records;
 use kvsvr::api::Kv;
+use payment::cash::{CashBook, RestoreCheck, Way};
+use payment::payout::mandate::mandate_key;
 use payment::restored::{self, Restored};
+use payment::unchecked::{self, Shortcoming, Unchecked};
 use serde::{Deserialize, Serialize};
 use ticket::id::{BuildId, SlotNo};
+use world::UnixMs;
 
-use crate::advice::Command;
+use crate::advice::{Command, Next};
 use crate::error::{ErrorKind, OpError, Reason, Result};
 use crate::text::{rfc3339, title_of};
 
@@ -30,8 +35,6 @@ pub enum CatchUpStep {
         /// True if the back end gave no answer about some users.
         #[serde(default)]
         has_unanswered: bool,
-        #[serde(default)]
-        may_lack_bank_files: bool,
     },
 }
 
@@ -41,6 +44,59 @@ pub async fn check_caught_up(kv: &dyn Kv, build: BuildId) -> Result<()> {
         Some(behind) => Err(refusal(kv, &behind).await),
         None => Ok(()),
     }
+}
+
+/// Refuses to pay out, lapse, refund or reserve money that may have left after the end of a restored log.
+pub async fn check_checked(kv: &dyn Kv, build: BuildId) -> Result<()> {
+    check_caught_up(kv, build).await?;
+    let Some(mark) = unchecked::read(kv, build).await? else { return Ok(()) };
+    let record = records::event_of(kv, build).await?;
+    let event = record.map(|found| format!("event {} ", title_of(&found.record))).unwrap_or_default();
+    let message = format!(
+        "the books of {event}(build {build}) were restored, and may lack bank files and transfers since {}. Get a \
+         statement that reaches to {}, book what it adds, and run `hongbao money check --build DIR`",
+        rfc3339(mark.since_ms),
+        rfc3339(mark.paid_by_ms())
+    );
+    Err(OpError::new(ErrorKind::Refused, message).because(reason_of(&mark)).advising(advice_for(&mark)))
+}
+
+pub fn reason_of(mark: &Unchecked) -> Reason {
+    Reason::Unchecked { build: mark.build, since_ms: mark.since_ms, until_ms: mark.paid_by_ms() }
+}
+
+/// Advises the check, once a statement can reach far enough.
+pub fn advice_for(mark: &Unchecked) -> Next {
+    Next { not_before_ms: Some(mark.paid_by_ms()), ..Command::MoneyCheck.of(mark.build) }
+}
+
+/// Refuses a check that does not lift a build's mark.
+pub async fn judge_check(kv: &dyn Kv, mark: &Unchecked, check: &RestoreCheck, now: UnixMs) -> Result<()> {
+    let has_orders = kv.get(mandate_key(mark.build).as_bytes()).await?.is_some()
+        || matches!(CashBook::read(kv, mark.build).await?.way(), Some(Way::Through(_)));
+    let Err(shortcoming) = mark.judge(check, has_orders, now) else { return Ok(()) };
+    let [since, paid_by] = [mark.since_ms, mark.paid_by_ms()].map(rfc3339);
+    let what = match shortcoming {
+        Shortcoming::TooEarly => {
+            format!(
+                "a bank may still be paying what it got before the restore: repeat this command after {paid_by}"
+            )
+        }
+        Shortcoming::TooShort => {
+            format!(
+                "the statements have to reach to {paid_by}: get later ones, and give their end as --statement-until"
+            )
+        }
+        Shortcoming::NoStatement => format!(
+            "hongbao pays this event's winners: add --statement with the back end's statement or the bank's results, \
+             from {since} to {paid_by}"
+        ),
+    };
+    let message = format!(
+        "{what}.\nIf finance knows that the books lack no file and no transfer, add --accept-loss and your reason as \
+         --reason."
+    );
+    Err(OpError::new(ErrorKind::Refused, message).because(reason_of(mark)))
 }
 
 /// Refuses to resume an event that a restore still holds.

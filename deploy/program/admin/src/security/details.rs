@@ -208,6 +208,7 @@ pub enum StepKind {
     TakeDepositBack,
     ReverseTransfer,
     ConfirmBalance,
+    CheckRestore,
     /// Only the request's sentence describes it. A later version's kinds are read as this.
     #[serde(other)]
     Other,
@@ -322,6 +323,8 @@ pub enum FigureName {
     AssumedDeposits,
     /// The money that the plan takes from balances of earlier events.
     FromBalances,
+    /// The end of the statements with which a restored build was compared.
+    StatedUntil,
     /// A figure of a later version.
     #[default]
     #[serde(other)]

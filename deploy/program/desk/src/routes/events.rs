@@ -55,7 +55,9 @@ pub(super) async fn standing(visit: Visit, Segments(build): Segments<BuildId>) -
         "remains": {
             "unreleased_fen": remains.unreleased,
             "to_pay_by_hand_fen": remains.to_pay_by_hand,
+            "held_by_hand_fen": remains.held_by_hand.map(|(fen, _)| fen).unwrap_or_default(),
             "to_transfer_fen": remains.to_transfer,
+            "is_unchecked": remains.unchecked.is_some(),
         },
         "payouts": payouts,
         "files": files.into_iter().map(describe).collect::<Vec<Value>>(),

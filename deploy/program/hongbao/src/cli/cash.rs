@@ -1,14 +1,20 @@
-//! `hongbao refund transferred|take-back|reverse|confirm` and `hongbao payout by-hand|reroute`: add an entry to an
-//! event's cash book.
+//! `hongbao refund transferred|take-back|reverse|confirm`, `hongbao payout by-hand|reroute` and `hongbao money check`:
+//! add an entry to an event's cash book.
 //!
 //! Not here: which entries are allowed (`treasurer::cash`).
 
+use std::path::PathBuf;
+
+use admin::connection::Connected;
 use admin::error::Result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use finance::sponsor::find_sponsor;
+use finance::statement::StatedPeriod;
 use payment::balance::Accounts;
+use payment::cash::by_hand::{self, FIRST_LIST};
 use payment::cash::{Fact, RefundPart};
+use payment::reconcile::statement::Statement;
 use serde_json::json;
 use shell::options::Why;
 use shell::output::{Format, print};
@@ -16,11 +22,13 @@ use shell::place::Place;
 use treasurer::balances::SponsorBooking;
 use treasurer::cash::{Booking, BookingPlan};
 use treasurer::release::Treasurer;
+use treasurer::restore_check::Evidence;
 use world::text::printable;
 
 use super::dry_run::DRY_RUN;
 use super::event::Consent;
 use super::export::failure;
+use super::statement_files::{read_files, stated_period};
 
 #[derive(Debug, Args)]
 pub struct BookingArgs {
@@ -58,6 +66,51 @@ impl SponsorArgs {
     }
 }
 
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// Statements of the back end, or results of the bank, since the restored snapshot
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    statement: Vec<PathBuf>,
+    /// Time from which the statements list every payment [default: the beginning of their first day]
+    #[arg(long, value_name = "TIME", requires = "statement")]
+    statement_from: Option<String>,
+    /// Time until which you have compared the bank's statement with the books [default: the end of the files' last day]
+    #[arg(long, value_name = "TIME")]
+    statement_until: Option<String>,
+    /// TOML file that maps a bank's columns, words and signs in the statements
+    #[arg(long, value_name = "FILE", requires = "statement")]
+    profile: Option<PathBuf>,
+    /// Go on without statements that reach far enough. What the books lack is then paid again
+    #[arg(long, requires = "reason")]
+    accept_loss: bool,
+    #[command(flatten)]
+    booking: BookingArgs,
+}
+
+impl CheckArgs {
+    pub(super) async fn run(self, format: Format) -> Result<()> {
+        let CheckArgs { statement: files, statement_from, statement_until, profile, accept_loss, booking } =
+            self;
+        let check = async |treasurer: &Treasurer| {
+            let build = treasurer.build();
+            let now = treasurer.money().sources().clock.now();
+            let [from, until] = stated_period([&statement_from, &statement_until], build, now)?;
+            let period = StatedPeriod::new(from, until).map_err(failure)?;
+            let statement =
+                read_files(Statement::new(build.manifest.build), &files, period, profile.as_deref(), build)?;
+            let (from_ms, until_ms) = statement.reach();
+            let paid = (!files.is_empty()).then(|| statement.paid_orders());
+            Ok(Booking::Check(Evidence {
+                paid,
+                from_ms,
+                until_ms: until.or(until_ms),
+                accepts_loss: accept_loss,
+            }))
+        };
+        booking.run(check, format).await
+    }
+}
+
 impl BookingArgs {
     /// Books an entry. Exits with 7 if it is not allowed, or an approval is missing.
     pub(super) async fn run(
@@ -68,7 +121,28 @@ impl BookingArgs {
         let (connected, build) = self.place.open()?;
         let treasurer = Treasurer::connect(&connected, &build).await?;
         let booking = booking(&treasurer).await?;
-        let plan = treasurer.plan_booking(&connected, &booking).await?;
+        let entry = Entry { consent: &self.consent, reason: self.why.text(), dry_run: self.dry_run };
+        entry.book(&connected, &treasurer, &booking, format).await
+    }
+}
+
+/// The options with which a command books an entry.
+pub(super) struct Entry<'a> {
+    pub consent: &'a Consent,
+    pub reason: &'a str,
+    pub dry_run: bool,
+}
+
+impl Entry<'_> {
+    pub async fn book(
+        self,
+        connected: &Connected,
+        treasurer: &Treasurer,
+        booking: &Booking,
+        format: Format,
+    ) -> Result<()> {
+        let build = treasurer.build();
+        let plan = treasurer.plan_booking(connected, booking).await?;
         let accounts =
             if plan.fact.refund_part().is_some() { treasurer.accounts().await? } else { Accounts::new() };
         let entry = printable(&format!("event {}: {}", build.title(), describe(&plan, &accounts)));
@@ -77,7 +151,7 @@ impl BookingArgs {
             if plan.is_new {
                 self.consent.check(event, Some(event), async { Ok(entry.clone()) }).await?;
             }
-            treasurer.book(&connected, &plan, self.why.text()).await?;
+            treasurer.book(connected, &plan, self.reason).await?;
         }
         let changed = plan.is_new && !self.dry_run;
         let shown = json!({
@@ -91,6 +165,9 @@ impl BookingArgs {
             (false, _) if matches!(plan.fact, Fact::Way { .. }) => "There is nothing to change.",
             (false, _) => "That is booked already.",
             (true, true) => DRY_RUN,
+            (true, false) if matches!(plan.fact, Fact::Checked(_)) => {
+                "Its money can be paid out and refunded again."
+            }
             (true, false) => {
                 "That is booked now. `event finish` brings finance's files and the archive up to date."
             }
@@ -110,10 +187,17 @@ fn describe(plan: &BookingPlan, accounts: &Accounts) -> String {
         Fact::Export { .. }
         | Fact::Omitted { .. }
         | Fact::BankFile(_)
+        | Fact::HandList(_)
         | Fact::UnnumberedFile { .. }
         | Fact::Refund {}
         | Fact::Lapse { .. } => plan.fact.name(),
-        Fact::PaidByHand { fen } => format!("finance has paid all winners by hand, {fen} yuan"),
+        Fact::PaidByHand { fen, list } => {
+            format!("finance has paid the winners of list {} by hand, {fen} yuan", list.unwrap_or(FIRST_LIST))
+        }
+        Fact::HandLapse { batches } => {
+            format!("{} yuan of held winners go back to the sponsors for good", by_hand::total(batches))
+        }
+        Fact::Checked(_) => "its books have every bank file and transfer from before the restore".to_owned(),
         Fact::Transferred(RefundPart { sponsor_id, fen, reference }) => {
             format!("{fen} yuan were transferred to sponsor {} ({reference})", sponsor(sponsor_id))
         }

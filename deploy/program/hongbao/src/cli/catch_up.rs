@@ -8,11 +8,10 @@ use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::restored::check_caught_up;
 use admin::money::users::{UserIds, shown};
-use admin::text::{local_time, timezone};
+use admin::text::local_time;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use finance::profile::Profile;
-use finance::statement::{StatedPeriod, add_file};
+use finance::statement::StatedPeriod;
 use payment::payout::sums::Sums;
 use payment::reconcile::statement::Statement;
 use payment::restored::Restored;
@@ -27,7 +26,8 @@ use treasurer::catch_up::{Account, CatchUpOptions, LostWin, Stated, UnbookedPurs
 use treasurer::money::Money;
 use treasurer::release::Treasurer;
 
-use super::export::failure;
+use super::cash::CheckArgs;
+use super::statement_files::read_files;
 
 /// Lines of each list that a person is shown.
 const LISTED_MAX: usize = 50;
@@ -39,6 +39,11 @@ pub(super) enum MoneyCommand {
     /// It books what was amended, released and paid since the snapshot. The event and its payouts cannot resume
     /// before this. It sends no money, and is safe to repeat.
     CatchUp(CatchUpArgs),
+    /// Confirm that a restored event's books lack no bank file and no transfer
+    ///
+    /// A restore cannot know whether its store had the last entries. So no money from before it is exported, lapses, is
+    /// refunded or funds an event until two treasurers have compared the books with the bank's statement.
+    Check(CheckArgs),
 }
 
 #[derive(Debug, Args)]
@@ -68,9 +73,16 @@ pub struct CatchUpArgs {
     yes: bool,
 }
 
+pub(super) async fn run(command: MoneyCommand, format: Format) -> Result<()> {
+    match command {
+        MoneyCommand::CatchUp(args) => Box::pin(run_catch_up(args, format)).await,
+        MoneyCommand::Check(args) => Box::pin(args.run(format)).await,
+    }
+}
+
 /// Runs `money catch-up`. Exits with 3 if the event was not restored, 6 if the back end does not answer, and 7 if
 /// an approval or a directory is missing, or the snapshot lacks the event.
-pub(super) async fn run(MoneyCommand::CatchUp(args): MoneyCommand, format: Format) -> Result<()> {
+async fn run_catch_up(args: CatchUpArgs, format: Format) -> Result<()> {
     let (connected, build) = args.place.open_as_named()?;
     let connected = connected.because(args.reason.as_deref());
     let options = CatchUpOptions {
@@ -128,15 +140,8 @@ fn payments(files: &[PathBuf], profile: Option<&Path>, build: &BuildDir) -> Resu
     if files.is_empty() {
         return Ok(None);
     }
-    let zone = timezone(&build.manifest.timezone);
-    let period = StatedPeriod::new(None, None).map_err(failure)?;
-    let profile = Profile::load(profile).map_err(failure)?;
-    let mut statement = Statement::keeping_payees(build.manifest.build);
-    for path in files {
-        if let Some(warning) = add_file(&mut statement, path, period, &zone, &profile).map_err(failure)? {
-            eprintln!("hongbao: warning: {warning}");
-        }
-    }
+    let statement = Statement::keeping_payees(build.manifest.build);
+    let statement = read_files(statement, files, StatedPeriod::default(), profile, build)?;
     let (payments, unnamed) = statement.payments_by_user();
     let stated = Stated { payments, unnamed };
     // The step judges them too, but the caller should know before confirming.

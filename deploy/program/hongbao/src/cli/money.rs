@@ -169,7 +169,7 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let money = Money::connect(&connected, &build).await?;
     admin::money::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
     let connected = why.give(connected);
-    admin::money::restored::check_caught_up(&*money.sources().kv, build.manifest.build).await?;
+    admin::money::restored::check_checked(&*money.sources().kv, build.manifest.build).await?;
     let event = money.active_event().await?;
     check_refund_is_due(&event, connected.event().await?.now_ms)?;
     let preview = async {

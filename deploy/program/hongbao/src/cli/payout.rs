@@ -41,7 +41,7 @@ pub(super) enum PayoutCommand {
     File(file::FileCommand),
     #[command(flatten)]
     Terms(terms::TermsCommand),
-    /// Book that finance has paid all winners of an event itself, so that hongbao never pays them
+    /// Book that finance has paid an event's list of winners itself, so that hongbao never pays them
     ByHand(BookingArgs),
     /// Pay an event the way that the cluster pays now, instead of the way that it was launched with
     ///

@@ -39,6 +39,7 @@ const COMMANDS: &[&str] = &[
     "payout reroute",
     "payout by-hand",
     "money catch-up",
+    "money check",
     "queue purge",
     "key activate",
     "session keys add",

@@ -138,7 +138,9 @@ impl Judge<'_> {
             Proposal::Book(build, fact) => {
                 let sentence = match line_of(&fact) {
                     Some(line) => Box::pin(self.bookkeeper().judge(build, &line)).await?,
-                    None => cash::judge(self.kv, build, &fact).await?.map(|booking| booking.sentence),
+                    None => cash::judge(self.kv, build, &fact, self.bookkeeper().now)
+                        .await?
+                        .map(|booking| booking.sentence),
                 };
                 // An entry is written only once.
                 sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })

@@ -86,7 +86,7 @@ fn covers_booking(action: &Action, fact: &Fact) -> bool {
     match (action, fact) {
         (Action::Transferred { part, .. }, Fact::Transferred(asked))
         | (Action::TakeBack { part, .. }, Fact::TakenBack(asked)) => part == asked,
-        (Action::PaidByHand { fen, .. }, Fact::PaidByHand { fen: asked }) => fen == asked,
+        (Action::PaidByHand { fen, .. }, Fact::PaidByHand { fen: asked, .. }) => fen == asked,
         _ => false,
     }
 }

@@ -170,7 +170,7 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
             MoneyRequest { build, step: MoneyStep::Delay { set_ms, delay_ms, .. }, .. } => {
                 Some(Proposal::Delay { build, set_ms, delay_ms })
             }
-            MoneyRequest { build, step: MoneyStep::Book(fact), .. } if fact.scope().is_none() => {
+            MoneyRequest { build, step: MoneyStep::Book(fact), .. } if fact.needs_approval() => {
                 Some(Proposal::Book(build, fact))
             }
             _ => None,

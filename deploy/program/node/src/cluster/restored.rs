@@ -63,7 +63,7 @@ pub(crate) async fn answer(
                 CatchUpStep::EndSlots(slots) => {
                     end_slots(admin, build, &slots).await.map(|()| json!(restored.record))
                 }
-                CatchUpStep::Finish { is_plan_in_doubt, has_unanswered, may_lack_bank_files, .. } => {
+                CatchUpStep::Finish { is_plan_in_doubt, has_unanswered, .. } => {
                     let known = &restored.record;
                     let since = known.unanswered_since_ms.unwrap_or(known.restored_ms);
                     let next = Restored {
@@ -71,7 +71,6 @@ pub(crate) async fn answer(
                         // A delayed request must not hold an event again.
                         is_plan_in_doubt: is_plan_in_doubt && known.holds_event(),
                         unanswered_since_ms: has_unanswered.then_some(since),
-                        may_lack_bank_files,
                         ..known.clone()
                     };
                     finish(kv, restored, next).await.map(|next| json!(next))

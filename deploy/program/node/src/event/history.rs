@@ -11,7 +11,7 @@ use admin::api::history::{
     AmendmentSummary, EventDetails, EventList, EventSummary, Funds, Paid, SponsorFunds, Stage,
 };
 use admin::error::{Context, ErrorKind, OpError, Result};
-use payment::cash::CashBook;
+use payment::cash::{CashBook, by_hand};
 use payment::deletion::{self, Deletion};
 use payment::events::is_refunded;
 use payment::payout::store;
@@ -141,8 +141,12 @@ impl Known {
         }
         let sums = store::sums(&*admin.kv, self.build).await.map_err(store_error)?;
         let batches: Vec<BatchBalances> = self.batches.values().copied().collect();
-        let by_hand = CashBook::read(&*admin.kv, self.build).await?.paid_by_hand();
-        Ok((funds(&batches)?, Paid { paid_fen: by_hand.unwrap_or(sums.paid), lapsed_fen: sums.lapsed }))
+        let cash = CashBook::read(&*admin.kv, self.build).await?;
+        let paid = match cash.paid_by_hand() {
+            Some(paid_fen) => Paid { paid_fen, lapsed_fen: by_hand::total(cash.lapsed_by_hand()) },
+            None => Paid { paid_fen: sums.paid, lapsed_fen: sums.lapsed },
+        };
+        Ok((funds(&batches)?, paid))
     }
 
     fn slots(&self) -> Vec<SlotWindow> {

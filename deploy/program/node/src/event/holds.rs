@@ -13,7 +13,7 @@ use admin::security::people::{PEOPLE_PREFIX, Person};
 use admin::security::sign_in::ReviewRequest;
 use data_encoding::HEXLOWER;
 use kvsvr::api::Kv;
-use payment::cash::{CashBook, Way};
+use payment::cash::CashBook;
 use payment::payout::command::PurseCommand;
 use payment::payout::held_ids::{self, HeldIds};
 use payment::payout::id::PurseId;
@@ -53,9 +53,9 @@ pub(crate) async fn review(admin: &AdminContext, build: BuildId, body: &[u8], by
         let message = "without a backup store, a restore would lose this hold: ask an operator";
         return Err(OpError::new(ErrorKind::Refused, message));
     }
-    let configured = Way::of(admin.cluster.payout.as_ref().map(|settings| settings.backend));
-    if is_held && CashBook::read(kv, build).await?.way().unwrap_or(configured) == Way::ByHand {
-        let message = "finance pays this event's winners by hand, so a hold would stop nothing: tell finance";
+    if is_held && CashBook::read(kv, build).await?.is_handed_over() {
+        let message =
+            "finance has this event's list for paying by hand, so a hold would stop nothing: tell finance";
         return Err(OpError::new(ErrorKind::Refused, message));
     }
     let request = HoldRequest::new(&reason, admin.clock.now(), vec![user], Reach::Onward);

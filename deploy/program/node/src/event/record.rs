@@ -7,7 +7,7 @@ use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::money::restored::{check_caught_up, check_may_resume};
+use admin::money::restored::{check_checked, check_may_resume};
 use admin::security::journal;
 use admin::text::title_of;
 use kvsvr::api::Kv;
@@ -117,7 +117,7 @@ pub async fn take(
     }
     match request.step {
         Step::Resume => check_may_resume(kv, record.build).await?,
-        Step::End => check_caught_up(kv, record.build).await?,
+        Step::End => check_checked(kv, record.build).await?,
         _ => {}
     }
     let roster = roster(record.edition())?;

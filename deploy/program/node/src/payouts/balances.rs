@@ -11,14 +11,14 @@
 use access::records;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::balances::{objected, refused};
-use admin::money::restored::check_caught_up;
+use admin::money::restored::{check_caught_up, check_checked};
 use admin::retry::rereading;
 use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::balance::funding::{self, Funding, Objection};
 use payment::balance::{self, BalanceBook, Change, Entry, EventAccounts, Line};
 use payment::cash::CashBook;
-use payment::{deletion, restored};
+use payment::{deletion, restored, unchecked};
 use ticket::digest::Digest;
 use ticket::edition::Edition;
 use ticket::id::BuildId;
@@ -57,17 +57,29 @@ pub(crate) struct Bookkeeper<'b> {
 impl Bookkeeper<'_> {
     /// Returns what putting a plan in force would book now.
     pub async fn funding(self, manifest: &Manifest) -> Result<Funding> {
+        Ok(funding::plan(&self.book_before(manifest).await?, manifest))
+    }
+
+    /// Reads the book, with all that follows from the events whose money may fund a plan.
+    async fn book_before(self, manifest: &Manifest) -> Result<BalanceBook> {
         let mut book = BalanceBook::read(self.kv).await?;
         self.catch_up(&mut book, manifest.build).await?;
         self.catch_up_others(&mut book, manifest).await?;
-        Ok(funding::plan(&book, manifest))
+        Ok(book)
     }
 
     /// Refuses a plan that the sponsors' money does not cover, or whose deposits are unclear.
     pub async fn check(self, manifest: &Manifest, switch: Switch) -> Result<()> {
-        let mut objections = self.funding(manifest).await?.objections;
-        objections.retain(|(_, why)| switch == Switch::Forward || matches!(why, Objection::Uncovered { .. }));
-        objected(&objections).map_or(Ok(()), Err)
+        let book = self.book_before(manifest).await?;
+        let mut funding = funding::plan(&book, manifest);
+        funding
+            .objections
+            .retain(|(_, why)| switch == Switch::Forward || matches!(why, Objection::Uncovered { .. }));
+        objected(&funding.objections).map_or(Ok(()), Err)?;
+        for build in funding.draws_on(&book, manifest.build) {
+            check_checked(self.kv, build).await?;
+        }
+        Ok(())
     }
 
     /// Notes that this version launches a build, so that its deposits do not count as inherited.
@@ -122,7 +134,11 @@ impl Bookkeeper<'_> {
         let unknown =
             format!("sponsor {sponsor_id} has no account in build {build}: see `hongbao refund balances`");
         let account = book.account(build, *sponsor_id).context(ErrorKind::NotFound, unknown)?;
-        if !account.takes(change).map_err(|refusal| refused(refusal, &account.holder, build))? {
+        let verdict = match unchecked::read(self.kv, build).await? {
+            Some(_) => account.takes_after_restore(change),
+            None => account.takes(change),
+        };
+        if !verdict.map_err(|refusal| refused(refusal, &account.holder, build))? {
             return Ok(None);
         }
         let event = book.events()[&build].event.clone();

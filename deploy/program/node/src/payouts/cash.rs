@@ -4,15 +4,24 @@
 //! booked as paid by hand once a mandate exists.
 
 use access::records;
+use admin::backup::controls::has_level;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::deletion::check_kept;
+use admin::money::restored;
 use admin::security::journal;
+use admin::text::rfc3339;
 use kvsvr::api::{Compare, Kv};
-use payment::cash::{self, CashBook, Entry, Fact, PAID_BY_HAND, Way, way_name};
+use payment::cash::by_hand::{self, FIRST_LIST, payment_name};
+use payment::cash::{self, CashBook, Entry, Fact, RestoreCheck, Way, way_name};
 use payment::payout::mandate::{Mandate, Scope, mandate_key};
+use payment::unchecked;
 use ticket::control::{EventState, FORMAT};
+use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::UnixMs;
+
+/// The cluster's level from which every node can read a list for paying by hand.
+const LISTS_FROM_LEVEL: u32 = 5;
 
 /// An entry that may be added now.
 pub(crate) struct Booking {
@@ -44,7 +53,10 @@ pub(crate) async fn after_export(kv: &dyn Kv, build: BuildId, now: UnixMs) -> Re
 }
 
 /// Checks a treasurer's entry that is not about a sponsor. Returns `None` if the book has it already.
-pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Option<Booking>> {
+pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact, now: UnixMs) -> Result<Option<Booking>> {
+    if let Fact::Checked(check) = fact {
+        return judge_check(kv, build, check, now).await;
+    }
     check_kept(kv, build).await?;
     let book = CashBook::read(kv, build).await?;
     if let Some(known) = book.get(&fact.name()) {
@@ -65,10 +77,42 @@ pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact) -> Result<Op
         let message = format!("event {} has not ended, so its sums may change: finish it first", event.event);
         return Err(OpError::new(ErrorKind::Refused, message));
     }
+    if matches!(fact, Fact::HandList(_) | Fact::HandLapse { .. }) {
+        restored::check_checked(kv, build).await?;
+        ErrorKind::Refused.unless(has_level(kv, LISTS_FROM_LEVEL).await?, || {
+            "a list for paying by hand needs this version on every node: finish the upgrade, and repeat the command".to_owned()
+        })?;
+    }
     let has_mandate = kv.get(mandate_key(build).as_bytes()).await?.is_some();
     let absent = check(build, fact, &book, has_mandate)?;
     let sentence = format!("for event {} (build {build}), {}", event.event, describe(fact, book.way()));
     Ok(Some(Booking { sentence, absent }))
+}
+
+/// Judges the check of a restore, which a deleted event's balances need too.
+async fn judge_check(
+    kv: &dyn Kv,
+    build: BuildId,
+    check: &RestoreCheck,
+    now: UnixMs,
+) -> Result<Option<Booking>> {
+    restored::check_caught_up(kv, build).await?;
+    let Some(mark) = unchecked::read(kv, build).await? else { return Ok(None) };
+    if mark.restored_ms != check.restored_ms {
+        return Err(OpError::new(
+            ErrorKind::Conflict,
+            "that check is about another restore: repeat the command",
+        ));
+    }
+    restored::judge_check(kv, &mark, check, now).await?;
+    let mut sentence = format!(
+        "for build {build}, confirm that the books have every bank file and transfer from before the restore of {}",
+        rfc3339(mark.restored_ms)
+    );
+    sentence.extend(check.until_ms.map(|at| format!(", by statements until {}", rfc3339(at))));
+    sentence.extend(check.stated.map(|it| format!(", which show {} payments of {} yuan", it.count, it.fen)));
+    sentence.extend(check.accepts_loss.then_some(", or else pay them again"));
+    Ok(Some(Booking { sentence, absent: Vec::new() }))
 }
 
 /// Refuses the entries of an export or a lapse that two treasurers have not approved.
@@ -86,7 +130,7 @@ async fn check_granted(kv: &dyn Kv, build: BuildId, scope: Scope) -> Result<()> 
 
 /// Returns the conditions under which the way of this book is still in force.
 pub(crate) fn way_unchanged(build: BuildId, book: &CashBook) -> Vec<Compare> {
-    let names = [PAID_BY_HAND.to_owned(), way_name(book.next_way_number())];
+    let names = [payment_name(FIRST_LIST), way_name(book.next_way_number())];
     let absent = names.iter().filter(|name| book.get(name).is_none());
     absent.map(|name| records::unchanged(cash::prefix(build) + name, None)).collect()
 }
@@ -95,8 +139,12 @@ pub(crate) fn way_unchanged(build: BuildId, book: &CashBook) -> Vec<Compare> {
 fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Result<Vec<String>> {
     let refused = |message: &str| Err(OpError::new(ErrorKind::Refused, message));
     let rival = match fact {
-        Fact::Transferred(_) | Fact::TakenBack(_) | Fact::Reversed(_) | Fact::Confirmed(_) => {
-            unreachable!("those go to a sponsor's account")
+        Fact::Transferred(_)
+        | Fact::TakenBack(_)
+        | Fact::Reversed(_)
+        | Fact::Confirmed(_)
+        | Fact::Checked(_) => {
+            unreachable!("those are judged elsewhere")
         }
         Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => {
             return Ok(Vec::new());
@@ -113,8 +161,10 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
                 "another command changed the way of paying meanwhile: repeat this one",
             ));
         }
-        Fact::Way { .. } => PAID_BY_HAND.to_owned(),
-        Fact::PaidByHand { .. } => way_name(book.next_way_number()),
+        Fact::Way { .. } => payment_name(FIRST_LIST),
+        Fact::HandList(_) | Fact::PaidByHand { .. } | Fact::HandLapse { .. } => {
+            way_name(book.next_way_number())
+        }
     };
     Ok(vec![mandate_key(build), cash::prefix(build) + &rival])
 }
@@ -129,15 +179,31 @@ fn describe(fact: &Fact, before: Option<Way>) -> String {
         Fact::Omitted { orders, .. } => format!("leave {} orders for a later file", orders.len()),
         Fact::Lapse { .. } => "begin a lapse".to_owned(),
         Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),
-        Fact::PaidByHand { fen } => format!("book that finance has paid all winners by hand, {fen} yuan"),
+        Fact::HandList(list) => {
+            format!("write list {} for paying {} yuan by hand", list.number, list.payees.fen)
+        }
+        Fact::PaidByHand { fen, list: None } => {
+            format!("book that finance has paid all winners by hand, {fen} yuan")
+        }
+        Fact::PaidByHand { fen, list: Some(number) } => {
+            format!("book that finance has paid list {number} by hand, {fen} yuan")
+        }
+        Fact::HandLapse { batches } => {
+            let parts = Vec::from_iter(batches.iter().map(|(batch, fen)| format!("{batch}:{fen}")));
+            let digest = Digest::of(parts.join(",").as_bytes());
+            format!(
+                "return {} yuan of held winners to the sponsors (batches {digest})",
+                by_hand::total(batches)
+            )
+        }
         _ => fact.name(),
     }
 }
 
 /// Adds a treasurer's entry. It is safe to repeat.
 pub(crate) async fn book(kv: &dyn Kv, build: BuildId, fact: &Fact, now: UnixMs) -> Result<()> {
-    let Some(Booking { sentence, absent }) = judge(kv, build, fact).await? else { return Ok(()) };
-    if !write(kv, build, fact, absent, now).await? && judge(kv, build, fact).await?.is_some() {
+    let Some(Booking { sentence, absent }) = judge(kv, build, fact, now).await? else { return Ok(()) };
+    if !write(kv, build, fact, absent, now).await? && judge(kv, build, fact, now).await?.is_some() {
         return Err(OpError::contended("another command changed the cash book meanwhile: repeat this one"));
     }
     journal::note([sentence]);
@@ -161,7 +227,7 @@ mod tests {
 
     const BUILD: BuildId = BuildId([1; 16]);
     const TO_WALLET: Fact = Fact::Way { number: 1, way: Way::Through(Backend::Wallet) };
-    const PAID: Fact = Fact::PaidByHand { fen: Fen::new(600) };
+    const PAID: Fact = Fact::PaidByHand { fen: Fen::new(600), list: None };
 
     fn verdict(fact: &Fact, booked: &[Fact], has_mandate: bool) -> Result<(), ErrorKind> {
         let mut book = CashBook::default();

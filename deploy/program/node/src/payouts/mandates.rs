@@ -11,7 +11,7 @@ use access::records::{self, Update, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::check_way;
 use admin::money::payout::{PayoutRequest, PayoutStep};
-use admin::money::restored::check_caught_up;
+use admin::money::restored::{check_caught_up, check_checked};
 use admin::security::journal::{self, Outcome};
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
@@ -134,7 +134,9 @@ impl Mandates {
         let mandate = seen.as_ref().map(|seen| &seen.record);
         self.check_logged(request)?;
         self.check_first_release(request, mandate.map(Mandate::terms))?;
-        if !is_allowed_while_behind(&request.step, mandate) {
+        if needs_check(&request.step, mandate) {
+            check_checked(&*self.kv, request.build).await?;
+        } else if !is_allowed_while_behind(&request.step, mandate) {
             check_caught_up(&*self.kv, request.build).await?;
         }
         let effect = self.decide(request, asker, mandate, now).await?;
@@ -220,6 +222,15 @@ impl Mandates {
             return Ok(());
         }
         Err(OpError::never_activated(build).with_kind(ErrorKind::Refused))
+    }
+}
+
+/// Returns true if a step disposes of money that a bank may have paid before a restore.
+fn needs_check(step: &PayoutStep, mandate: Option<&Mandate>) -> bool {
+    match step {
+        PayoutStep::Export(_) | PayoutStep::ExportAgain { .. } | PayoutStep::Lapse(_) => true,
+        PayoutStep::Revise(terms) => mandate.is_some_and(|mandate| mandate.terms().backend != terms.backend),
+        _ => false,
     }
 }
 

@@ -208,12 +208,11 @@ async fn a_payers_order_may_have_been_paid_with_more_but_not_beyond_the_credits(
 }
 
 #[tokio::test]
-async fn unlogged_bank_files_are_awaited_until_one_is_imported() {
-    let mut released = restored().await;
-    released.now = START.plus(DAY);
+async fn a_restore_by_0_4_0_that_may_lack_bank_files_counts_as_unchecked() {
+    let released = restored().await;
+    let mark = async || crate::unchecked::read(&released.scene.kv, BUILD).await.expect("no faults here");
+    note_restore(&released, |_| {}).await;
+    assert_eq!(mark().await, None);
     note_restore(&released, |record| record.may_lack_bank_files = true).await;
-    let mandated = released.mandated(&released.scene.kv).await.expect("a mandate");
-    assert_eq!(mandated.awaits_bank_files().await, Ok(true));
-    released.import(&results()).await.expect("imported");
-    assert_eq!(mandated.awaits_bank_files().await, Ok(false));
+    assert_eq!(mark().await.map(|mark| mark.restored_ms), Some(START));
 }

@@ -175,6 +175,7 @@ impl StepKind {
             StepKind::TakeDepositBack => "take back a deposit that never arrived",
             StepKind::ReverseTransfer => "reverse a transfer that was wrong, or came back",
             StepKind::ConfirmBalance => "confirm a balance whose deposits were never listed",
+            StepKind::CheckRestore => "confirm that restored books lack no bank file and no transfer",
             StepKind::Other => "another step",
         }
     }
@@ -253,6 +254,7 @@ impl FigureName {
             F::Archive => "archive",
             F::Keys => "keys",
             F::Covered => "they protect at most",
+            F::StatedUntil => "statements read until",
             F::Way => "way of paying",
             F::Sponsor | F::Amount | F::Reference | F::Deposit | F::AssumedDeposits | F::FromBalances => {
                 self.cash_label()

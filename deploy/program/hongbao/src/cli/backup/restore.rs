@@ -264,5 +264,10 @@ fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
             _ => {}
         }
     }
+    if !restored.events.is_empty() {
+        steps.push(format!(
+            "Before an export or a refund, compare that event with the bank's statement: `hongbao money check --dir {dir} --event ID`"
+        ));
+    }
     steps
 }

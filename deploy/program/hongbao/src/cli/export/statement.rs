@@ -18,6 +18,14 @@ use crate::cli::dry_run;
 /// The file in a build directory that numbers its statements.
 const REGISTER: &str = "payouts/statements.json";
 
+/// Refuses to offer sponsors money that may have been transferred before a restore.
+async fn check_offer(source: &Source) -> Result<()> {
+    if payment::balance::due(&source.accounts).is_zero() {
+        return Ok(());
+    }
+    admin::money::restored::check_checked(&*source.kv, source.manifest.build).await
+}
+
 /// Numbers the statements, and writes their files.
 pub(crate) async fn write_statements(
     source: &Source,
@@ -26,6 +34,7 @@ pub(crate) async fn write_statements(
     out: &Path,
     only: Option<&str>,
 ) -> Result<Vec<Statement>> {
+    check_offer(source).await?;
     let mut known = Register::default();
     issued::read_all(build, REGISTER)?.into_iter().for_each(|register| known.merge(register));
     let mut register = known.clone();
@@ -57,6 +66,7 @@ pub(super) async fn try_run(source: &Source, out: &Path, only: Option<&str>, for
         None => source.accounts.keys().copied().collect(),
     };
     check_books(source).await?;
+    check_offer(source).await?;
     let dir = out.display().to_string();
     let text = format!("would write or replace the statements of {} sponsors in {dir}", sponsors.len());
     dry_run::report(format, serde_json::json!({ "dir": dir, "sponsor_ids": sponsors }), &text)

@@ -83,6 +83,11 @@ fn show(exported: &Exported<'_>, source: &Source) -> String {
         );
     } else if source.cash.paid_by_hand().is_some() {
         lines.push("Do not pay from this list: finance has paid these winners by hand.".to_owned());
+    } else if let Some(list) = source.cash.open_hand_list() {
+        lines.push(format!(
+            "Do not pay from this list: pay from {}.",
+            finance::hand_list::file_name(list.number)
+        ));
     } else if sums.pending.count > 0 {
         lines.push(
             "Do not pay pending packets before `hongbao reconcile run --credit` has credited them."

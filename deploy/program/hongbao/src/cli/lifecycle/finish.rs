@@ -9,14 +9,13 @@ use admin::api::history::EventDetails;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::payout;
-use admin::money::store_error;
 use admin::text::{local_time, span};
 use clap::Args;
 use finance::ledger::LedgerKind;
-use finance::{tax, winners};
+use finance::source::Source;
+use finance::{hand_list, tax, winners};
 use payment::archive::Archive;
 use payment::deletion::Totals;
-use payment::payout::store;
 use payment::reconcile::report::Accepted;
 use payment::reconcile::{FindingKind, Report};
 use serde_json::{Value, json};
@@ -181,15 +180,19 @@ fn steps(procedure: Procedure<'_>, plan: &FinishPlan, out: &Path) -> Vec<String>
 }
 
 /// Says who has paid the winners, or has to.
-fn winners_sentence(plan: &FinishPlan, remains: Remains, has_tax: bool) -> String {
+fn winners_sentence(plan: &FinishPlan, remains: Remains, list: Option<&str>, has_tax: bool) -> String {
     let tax = if has_tax { " The tax file follows once `payout by-hand` has booked that." } else { "" };
     match plan.pay_limits {
         Some(_) if remains.unreleased.is_zero() => {
             format!("hongbao has paid all that did not lapse: do not pay from {WINNERS}.")
         }
         Some(_) => format!("hongbao pays the winners, and could not pay all: do not pay from {WINNERS}."),
-        None if remains.to_pay_by_hand.is_zero() => "No winner is left to pay by hand.".to_owned(),
-        None => format!("hongbao has paid nobody: finance pays the winners from {WINNERS}.{tax}"),
+        None => match list {
+            Some(list) => {
+                format!("hongbao has paid nobody: finance pays the winners from {list}, once.{tax}")
+            }
+            None => "No winner is left to pay by hand.".to_owned(),
+        },
     }
 }
 
@@ -230,6 +233,7 @@ pub(crate) async fn export(
     let source = Origin::of_cluster(connected, build.clone()).await?;
     let file = out.join(WINNERS);
     winners::export(&source, &file, FileKind::of(&file).map_err(failure)?).await.map_err(failure)?;
+    Box::pin(write_hand_lists(&source, out)).await?;
     let views = access::exposures::totals(&*source.kv, source.manifest.build).await?;
     write_statements(&source, build, &views, &out.join(STATEMENTS), None).await?;
     let file = out.join(LEDGER);
@@ -246,6 +250,20 @@ pub(crate) async fn export(
         taxes.push(tax::export(&source, &file, kind, month, &rates).await.map_err(failure)?);
     }
     Ok(taxes)
+}
+
+/// Writes the list that finance has to pay by hand, and removes those that it has paid.
+async fn write_hand_lists(source: &Source, out: &Path) -> Result<()> {
+    let open = source.cash.open_hand_list().filter(|_| !source.has_backend);
+    for list in source.cash.hand_lists() {
+        let file = out.join(hand_list::file_name(list.number));
+        if open == Some(list) {
+            hand_list::export(source, list, &file).await.map_err(failure)?;
+        } else if file.exists() {
+            RealDisk.remove(&file).context(ErrorKind::Other, format_args!("removing {}", file.display()))?;
+        }
+    }
+    Ok(())
 }
 
 impl FinishArgs {
@@ -329,6 +347,9 @@ impl FinishArgs {
         let files = [WINNERS, STATEMENTS, LEDGER, REPORT].map(|name| self.out.join(name));
         let mut files: Vec<String> =
             files.iter().chain([&archive_file]).map(|file| file.display().to_string()).collect();
+        let cash = treasurer::cash::read(kv, build).await?;
+        let list = cash.open_hand_list().map(|list| hand_list::file_name(list.number));
+        files.extend(list.iter().map(|name| self.out.join(name).display().to_string()));
         files.extend(taxes.iter().map(|month| month.file.clone()));
         let options = self.place.target.options();
         let next = remains.step(build.manifest.build, &archive_file);
@@ -342,12 +363,7 @@ impl FinishArgs {
         shown["unreleased_fen"] = json!(remains.unreleased);
         shown["next_command"] = json!(next_line);
         shown["next"] = json!(shell::hint::advise(next, Some(directory)));
-        let mut winners = winners_sentence(plan, remains, build.manifest.tax_rate().is_some());
-        if !remains.to_pay_by_hand.is_zero()
-            && !store::held(kv, build.manifest.build).await.map_err(store_error)?.is_empty()
-        {
-            winners += " Some users are held, which that list ignores; `payout reroute` lets hongbao pay, and hold them.";
-        }
+        let winners = winners_sentence(plan, remains, list.as_deref(), build.manifest.tax_rate().is_some());
         let due = |it: &tax::Exported| {
             let returns: Vec<String> =
                 crate::cli::export::tax::returns(it).map(|line| format!("\n  {line}")).collect();
@@ -361,6 +377,7 @@ impl FinishArgs {
                 printable(&build.name()),
                 crate::cli::archive::totals(Totals {
                     paid: details.summary.paid.paid_fen,
+                    lapsed: details.summary.paid.lapsed_fen,
                     ..archive.summary().totals
                 })
             ),

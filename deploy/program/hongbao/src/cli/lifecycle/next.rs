@@ -65,7 +65,13 @@ async fn open_money(
 
 /// Says what is left to do for a refunded event that has an archive.
 pub(super) fn remains_sentence(remains: Remains, timezone: &str, now: UnixMs) -> String {
-    let Remains { unreleased, to_pay_by_hand, to_transfer, returns_until } = remains;
+    let Remains { unreleased, to_pay_by_hand, held_by_hand, to_transfer, returns_until, unchecked } = remains;
+    if let Some(mark) = unchecked {
+        return format!(
+            "It was restored, so pay and transfer nothing until it is checked against a statement that reaches to {}.",
+            local_time(mark.paid_by_ms(), timezone)
+        );
+    }
     if !unreleased.is_zero() {
         return format!(
             "{unreleased} yuan are credited to winners, but neither paid nor refunded. The next command pays them. \
@@ -77,6 +83,12 @@ pub(super) fn remains_sentence(remains: Remains, timezone: &str, now: UnixMs) ->
     let open: Vec<String> = open.map(|(fen, task)| format!("{fen} yuan as {task}")).collect();
     if !open.is_empty() {
         return format!("Finance has yet to book {}.", open.join(", and "));
+    }
+    if let Some((fen, deadline_ms)) = held_by_hand {
+        return format!(
+            "{fen} yuan belong to held winners. Repeat `event finish` to list those who are freed. The rest can lapse from {}.",
+            local_time(deadline_ms, timezone)
+        );
     }
     match returns_until.filter(|until| now < *until) {
         Some(until) => format!(

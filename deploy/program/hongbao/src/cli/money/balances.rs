@@ -3,6 +3,7 @@
 use admin::clients;
 use admin::error::Result;
 use payment::balance::{BalanceBook, Holder};
+use payment::unchecked;
 use serde::Serialize;
 use serde_json::json;
 use shell::options::Target;
@@ -12,6 +13,9 @@ use ticket::money::{Fen, yuan};
 
 const UNCONFIRMED: &str = "Version 0.4.0 launched an event whose balance funds nothing. Compare that with the bank's \
     statement, and run `hongbao refund confirm`.";
+
+const UNCHECKED: &str = "Transfer nothing yet: the books were restored, and may lack the last transfers. Book those that \
+    the bank's statement shows, and run `hongbao money check` for each event that funds no others.";
 
 #[derive(Serialize)]
 struct Balance<'b> {
@@ -23,6 +27,8 @@ struct Balance<'b> {
     held_fen: Fen,
     balance_fen: Fen,
     may_fund: bool,
+    /// True if a restore may have lost transfers.
+    unchecked: bool,
 }
 
 pub(super) async fn list(target: &Target, format: Format) -> Result<()> {
@@ -31,6 +37,7 @@ pub(super) async fn list(target: &Target, format: Format) -> Result<()> {
     let book = BalanceBook::read(&kv).await?;
     let mut balances = Vec::new();
     for (build, own) in book.events() {
+        let unchecked = unchecked::read(&kv, *build).await?.is_some();
         let open = own.accounts.iter().filter(|(_, account)| {
             !account.holder.is_own_funds() && (!account.is_settled() || !account.balance().is_zero())
         });
@@ -41,7 +48,8 @@ pub(super) async fn list(target: &Target, format: Format) -> Result<()> {
             sponsor: &account.holder,
             held_fen: account.held(),
             balance_fen: account.balance(),
-            may_fund: account.may_fund(),
+            may_fund: account.may_fund() && !unchecked,
+            unchecked,
         }));
     }
     balances.sort_by_key(|balance| (balance.sponsor_id, balance.event));
@@ -69,6 +77,10 @@ fn show(balances: &[Balance<'_>]) -> String {
     let head =
         ["sponsor", "id", "account", "event and build", "reserved or spent", "balance", "funds others"];
     let rows = table(&head, balances.iter().map(row));
-    let is_confirmed = balances.iter().all(|it| it.may_fund || it.balance_fen.is_zero());
-    if is_confirmed { rows } else { format!("{rows}\n{UNCONFIRMED}") }
+    let mut doubted = balances.iter().filter(|it| !it.may_fund && !it.balance_fen.is_zero());
+    match doubted.clone().next() {
+        None => rows,
+        Some(_) if doubted.any(|it| it.unchecked) => format!("{rows}\n{UNCHECKED}"),
+        Some(_) => format!("{rows}\n{UNCONFIRMED}"),
+    }
 }

@@ -6,6 +6,7 @@ use payment::balance::{self, Accounts, Returns};
 use payment::cash::{CashBook, Way};
 use payment::payout::mandate;
 use payment::refund::Statement;
+use payment::unchecked;
 use serde_json::{Value, json};
 use shell::hint::build_option;
 use shell::output::table;
@@ -29,6 +30,8 @@ pub(super) struct Due {
     to_pay_by_hand: Fen,
     /// True if the event had no cash book at its launch.
     may_lack_entries: bool,
+    /// True if a restore may have lost transfers.
+    is_unchecked: bool,
     /// The option that names the build in a command line.
     named: String,
 }
@@ -44,6 +47,7 @@ impl Due {
         let mandate = mandate::read(kv, build.manifest.build).await;
         let mandate = mandate.context(ErrorKind::Unavailable, "reading the terms of the payouts")?;
         due.way = mandate.map(|mandate| Way::Through(mandate.terms().backend)).or(due.way);
+        due.is_unchecked = unchecked::read(kv, build.manifest.build).await?.is_some();
         Ok(due)
     }
 
@@ -54,14 +58,15 @@ impl Due {
         });
         let total = &statement.total;
         let is_by_hand = total.payouts.is_none() && !matches!(book.way(), Some(Way::Through(_)));
-        let is_open = is_by_hand && total.left.fen.is_zero() && book.paid_by_hand().is_none();
+        let is_open = is_by_hand && total.left.fen.is_zero();
         Due {
             sponsors: sponsors.collect(),
             to_transfer: balance::due(accounts),
             way: book.way(),
             paid_by_hand: book.paid_by_hand(),
-            to_pay_by_hand: if is_open { total.credited.fen } else { Fen::ZERO },
+            to_pay_by_hand: if is_open { book.to_pay_by_hand(total.credited.fen) } else { Fen::ZERO },
             may_lack_entries: !book.is_from_launch(),
+            is_unchecked: false,
             named: build_option("refund transferred", &build.path),
         }
     }
@@ -70,6 +75,7 @@ impl Due {
     pub fn add_to(&self, shown: &mut Value) {
         shown["way"] = json!(self.way);
         shown["may_lack_entries"] = json!(self.may_lack_entries);
+        shown["unchecked"] = json!(self.is_unchecked);
         shown["paid_by_hand_fen"] = json!(self.paid_by_hand.unwrap_or_default());
         for (at, SponsorDue { returns, .. }) in self.sponsors.iter().enumerate() {
             let own = &mut shown["sponsors"][at];
@@ -96,6 +102,13 @@ impl Due {
             lines.push(table(&head, self.sponsors.iter().map(row)));
         }
         let named = &self.named;
+        if self.is_unchecked {
+            lines.push(format!(
+                "Pay and transfer nothing yet: the books were restored, and may lack the last payments. Book those that \
+                 the bank's statement shows, and then run: hongbao money check {named}"
+            ));
+            return lines;
+        }
         let is_due = !self.to_transfer.is_zero();
         if self.may_lack_entries && (is_due || !self.to_pay_by_hand.is_zero()) {
             lines.push(

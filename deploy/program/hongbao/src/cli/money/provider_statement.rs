@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use admin::connection::Connected;
 use admin::error::Result;
 use admin::money::payout::{self, PayoutStep};
-use admin::text::{local_time, timezone};
+use admin::text::local_time;
 use clap::Args;
-use finance::profile::Profile;
-use finance::statement::{Comparison, StatedPeriod, add_file};
+use finance::statement::{Comparison, StatedPeriod};
 use payment::reconcile::report::{PayoutFigures, StatementFile};
 use payment::reconcile::statement::{Books, Statement};
 use payment::reconcile::{FindingKind, Report};
@@ -18,8 +17,8 @@ use treasurer::money::Money;
 use world::UnixMs;
 use world::text::{grouped, printable};
 
-use super::time;
 use crate::cli::export::failure;
+use crate::cli::statement_files::{read_files, stated_period};
 
 /// The zone in which statements count their days.
 const CHINA: &str = "Asia/Shanghai";
@@ -76,22 +75,15 @@ impl StatementArgs {
     }
 
     fn read(&self, build: &BuildDir, now: UnixMs) -> Result<Statement> {
-        let zone = timezone(&build.manifest.timezone);
-        let parse = |option, text: &Option<String>| {
-            text.as_deref().map(|text| time::parse(option, text, now, &build.manifest.timezone)).transpose()
-        };
-        let from = parse("--statement-from", &self.statement_from)?;
-        let until = parse("--statement-until", &self.statement_until)?;
-        let stated = StatedPeriod::new(from, until).map_err(failure)?;
-        let mut statement = Statement::new(build.manifest.build);
-        let profile = Profile::load(self.profile.as_deref()).map_err(failure)?;
-        for path in &self.statement {
-            eprintln!("hongbao: reading {}", path.display());
-            if let Some(warning) = add_file(&mut statement, path, stated, &zone, &profile).map_err(failure)? {
-                eprintln!("hongbao: warning: {warning}");
-            }
-        }
-        Ok(statement)
+        let [from, until] = stated_period([&self.statement_from, &self.statement_until], build, now)?;
+        let period = StatedPeriod::new(from, until).map_err(failure)?;
+        read_files(
+            Statement::new(build.manifest.build),
+            &self.statement,
+            period,
+            self.profile.as_deref(),
+            build,
+        )
     }
 }
 

@@ -2,12 +2,21 @@
 
 use admin::security::details::{Figure, FigureName as Name, StepDetails, StepKind as Kind};
 use payment::balance::{Change, total};
-use payment::cash::{Fact, RefundPart, Way};
+use payment::cash::{Fact, RefundPart, RestoreCheck, Way, by_hand};
 
 use super::{Facts, LIST_MAX, shortened};
 
 pub(super) fn way_figure(way: Way) -> Figure {
     Name::Way.checked().text(way.code())
+}
+
+fn check_figures(check: &RestoreCheck) -> impl Iterator<Item = Figure> {
+    let figures = [
+        check.until_ms.map(|at| Name::StatedUntil.claimed().at(at)),
+        check.stated.map(|stated| Name::Stated.claimed().fen(stated.fen).count(stated.count)),
+        check.accepts_loss.then(|| Name::Accepted.claimed().text("loss")),
+    ];
+    figures.into_iter().flatten()
 }
 
 impl Facts {
@@ -17,8 +26,14 @@ impl Facts {
                 Kind::Reroute.with([way_figure(*way).replacing(self.way.map(way_figure))])
             }
             Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) => Kind::Export.with([]),
-            Fact::UnnumberedFile { .. } | Fact::Refund {} | Fact::Lapse { .. } => Kind::Other.with([]),
-            Fact::PaidByHand { fen } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
+            Fact::UnnumberedFile { .. } | Fact::HandList(_) | Fact::Refund {} | Fact::Lapse { .. } => {
+                Kind::Other.with([])
+            }
+            Fact::HandLapse { batches } => {
+                Kind::Lapse.with([Name::Amount.claimed().fen(by_hand::total(batches))])
+            }
+            Fact::PaidByHand { fen, .. } => Kind::BookPaidByHand.with([Name::Amount.claimed().fen(*fen)]),
+            Fact::Checked(check) => Kind::CheckRestore.with(check_figures(check)),
             Fact::Transferred(refund_part) => Kind::BookTransfer.with(self.refund_part(refund_part)),
             Fact::TakenBack(refund_part) => Kind::TakeDepositBack.with(self.refund_part(refund_part)),
             Fact::Reversed(refund_part) => Kind::ReverseTransfer.with(self.refund_part(refund_part)),

@@ -20,6 +20,8 @@ use kvsvr::unserved;
 use payment::deletion::{DeletionRecord, deleted_key};
 use payment::payout::mandate::{MANDATE_PREFIX, Mandate, Pause};
 use payment::restored::{RESTORED_PREFIX, Restored, restored_key};
+use payment::unchecked::{self, Unchecked};
+use payment::{balance, cash};
 use replica::machine::{At, Txn};
 use serde::de::DeserializeOwned;
 use ticket::control::{
@@ -89,7 +91,10 @@ pub(super) fn fence(
         writes.push(put(key, &rules::restored(mandate, &reason, now)));
     }
     if !armed(Mutant::RestoreNotBehind) {
-        for mut held in holds(txn, saved, now)?.into_iter().filter(|held| !unchanged.contains(&held.build)) {
+        let holds = holds(txn, saved, now)?;
+        writes
+            .extend(marks(txn, &holds, saved, now)?.iter().map(|mark| put(unchecked::key(mark.build), mark)));
+        for mut held in holds.into_iter().filter(|held| !unchanged.contains(&held.build)) {
             held.paused = pauses.and_then(|pauses| pauses.get(&held.build)).cloned();
             writes.push(put(restored_key(held.build), &held));
         }
@@ -140,6 +145,24 @@ fn holds(txn: &Txn<'_>, saved: UnixMs, now: UnixMs) -> io::Result<Vec<Restored>>
         kept.extend(deletion.is_none().then_some(held));
     }
     Ok(kept)
+}
+
+/// Returns the mark of each build. Settled and deleted ones get it too, because their sponsors may have balances.
+fn marks(txn: &Txn<'_>, holds: &[Restored], saved: UnixMs, now: UnixMs) -> io::Result<Vec<Unchecked>> {
+    let mut since: BTreeMap<BuildId, UnixMs> = holds.iter().map(|held| (held.build, held.saved_ms)).collect();
+    for entry in read_all::<balance::Entry>(txn, balance::PREFIX)? {
+        if read::<DeletionRecord>(txn, &deleted_key(entry.build))?.is_some() {
+            since.insert(entry.build, saved);
+        }
+    }
+    // The snapshot may be of a cluster that was not checked itself.
+    for earlier in read_all::<Unchecked>(txn, unchecked::PREFIX)? {
+        if read::<cash::Entry>(txn, &earlier.check_key())?.is_none() {
+            since.entry(earlier.build).and_modify(|since_ms| *since_ms = earlier.since_ms.min(*since_ms));
+        }
+    }
+    let mark = |(build, since_ms)| Unchecked { format: FORMAT, build, since_ms, restored_ms: now };
+    Ok(since.into_iter().map(mark).collect())
 }
 
 fn read_all<T: DeserializeOwned>(txn: &Txn<'_>, prefix: &str) -> io::Result<Vec<T>> {
@@ -261,6 +284,8 @@ mod tests {
         assert_eq!(held(&txn, active.build).saved_ms, UnixMs(2_000));
         assert_eq!(held(&txn, active.build).unanswered_since_ms, Some(UnixMs(1_160)));
         assert_eq!(held(&txn, past.build).saved_ms, UnixMs(150));
+        let mark: Unchecked = read(&txn, &unchecked::key(active.build)).expect("readable").expect("marked");
+        assert_eq!((mark.since_ms, mark.restored_ms), (UnixMs(150), UnixMs(3_000)));
     }
 
     #[test]

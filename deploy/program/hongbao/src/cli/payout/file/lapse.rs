@@ -6,6 +6,7 @@ use serde::Serialize;
 use shell::output::{Format, print};
 use ticket::id::BuildId;
 use ticket::money::Tally;
+use treasurer::cash::Booking;
 use treasurer::payout::session::users;
 
 use super::step::{DRY_RUN, STOPPED, StepOptions, StepTarget, left_out};
@@ -28,6 +29,9 @@ struct Lapsed<'a> {
 pub(super) async fn run(options: StepOptions, format: Format) -> Result<()> {
     let dry_run = options.dry_run;
     let target = StepTarget::connect(options).await?;
+    if target.has_hand_lists().await? {
+        return target.book(&Booking::HandLapse, format).await;
+    }
     let session = target.session().await?;
     eprintln!("hongbao: reading the purses");
     let outlook = session.plan_lapse().await?;

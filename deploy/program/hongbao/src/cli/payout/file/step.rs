@@ -6,13 +6,16 @@ use admin::money::users::shown;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use payment::payout::file::{LeftOut, LeftOutPurse};
+use shell::output::Format;
 use shell::place::Place;
 use ticket::money::yuan;
 use treasurer::build::BuildDir;
+use treasurer::cash::Booking;
 use treasurer::payout::session::{PayoutSession, users};
 use treasurer::release::Treasurer;
 use world::text::grouped;
 
+use crate::cli::cash::Entry;
 pub(super) use crate::cli::dry_run::DRY_RUN;
 use crate::cli::event::Consent;
 
@@ -51,6 +54,18 @@ impl StepTarget {
     pub async fn session(&self) -> Result<PayoutSession<'_>> {
         let reason = self.options.reason.as_deref().unwrap_or_default();
         PayoutSession::open(&self.connected, &self.treasurer, &self.build, reason).await
+    }
+
+    /// Returns true if lists for paying by hand stand in for the event's purses.
+    pub async fn has_hand_lists(&self) -> Result<bool> {
+        Ok(self.treasurer.pays_by_hand().await? && self.treasurer.cash_book().await?.is_handed_over())
+    }
+
+    /// Adds an entry to the cash book.
+    pub async fn book(&self, booking: &Booking, format: Format) -> Result<()> {
+        let StepOptions { consent, dry_run, reason, .. } = &self.options;
+        let entry = Entry { consent, reason: reason.as_deref().unwrap_or_default(), dry_run: *dry_run };
+        entry.book(&self.connected, &self.treasurer, booking, format).await
     }
 
     /// Asks the person to confirm a preview.

@@ -341,6 +341,8 @@ fn of_cash() -> Vec<Card> {
             sent(F::Reference, &format!("/step/book/{kind}/reference"), other),
         ])
     };
+    let check =
+        json!({ "restored_ms": 2, "until_ms": 3, "stated": { "count": 1, "fen": 70 }, "accepts_loss": true });
     vec![
         booking("another way", json!({ "way": { "number": 1, "way": "wallet" } })).with([sent(
             F::Way,
@@ -352,6 +354,11 @@ fn of_cash() -> Vec<Card> {
             "/step/book/paid_by_hand/fen",
             71,
         )]),
+        booking("the check of a restore", json!({ "checked": check })).after([Change::Unchecked]).with([
+            sent(F::StatedUntil, "/step/book/checked/until_ms", 8_000),
+            sent(F::Stated, "/step/book/checked/stated/fen", 71),
+            sent(F::Accepted, "/step/book/checked/accepts_loss", false),
+        ]),
         refund_part("a transfer", "transferred", ["T-1", "T-2"]),
         refund_part("a deposit that never arrived", "taken_back", ["T-1", "T-2"]),
         refund_part("a wrong transfer", "reversed", ["S-1", "S-2"]),

@@ -27,7 +27,7 @@ fn every_figure() -> Vec<FigureName> {
         LimitPerSponsor LimitPerSlot LimitPerDay DefaultAllowance Slot CutSlots LastOpen File OrderMax PausedBy
         PausedAt PauseReason Amendments Logged LastExport Stated Credited Refunded Unreleased Archive Keys Covered
         Issuer Audiences UserClaim UserPrefix AllowanceClaim LoginKeys Way Sponsor Amount Reference Deposit
-        AssumedDeposits FromBalances
+        AssumedDeposits FromBalances StatedUntil
     );
     names.to_vec()
 }
@@ -36,7 +36,7 @@ fn every_step() -> Vec<StepKind> {
     let kinds = every!(StepKind:
         Activate Amend UndoAmendment Reinstate Close Reopen Refund Credit Release Follow Export Import Lapse CloseOrders
         ReviseTerms CatchUp ResumePayouts Purge Delete ActivateKeys AddLogin AddTreasurer ReplaceRecoveryKey StartEarly ShortenDelay
-        Reroute BookPaidByHand BookTransfer TakeDepositBack ReverseTransfer ConfirmBalance
+        Reroute BookPaidByHand BookTransfer TakeDepositBack ReverseTransfer ConfirmBalance CheckRestore
     );
     kinds.to_vec()
 }

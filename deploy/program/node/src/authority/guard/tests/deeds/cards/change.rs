@@ -42,6 +42,7 @@ pub enum Change {
     Balances,
     Time(UnixMs),
     Restored,
+    Unchecked,
     /// Installs the sessions' record, and puts its revision into the body here.
     Sessions(&'static str),
     /// Revokes the data keys 2 and 3.
@@ -222,6 +223,10 @@ impl Change {
                     "caught_up_ms": null, "is_plan_in_doubt": false,
                 });
                 office.store(&restored_key(BUILD), &restored).await;
+            }
+            Change::Unchecked => {
+                let mark = json!({ "format": FORMAT, "build": BUILD, "since_ms": 1, "restored_ms": 2 });
+                office.store(&payment::unchecked::key(BUILD), &mark).await;
             }
             Change::Sessions(pointer) => {
                 let first = SessionRecord::new("one", SigningKey::from_bytes([1; 32]).verifying_key());

@@ -1,0 +1,164 @@
+//! The steps of an event whose winners finance pays by hand: a list, its payment, and the lapse of what stays held.
+//!
+//! Invariant: a list is in the cash book and in the backup store before any file has it.
+//!
+//! Not here: the list's file (crate `finance`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin::advice::{Command, Next};
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
+use admin::money::{payout, restored, store_error};
+use admin::security::people::MoneyStep;
+use admin::text::local_time;
+use payment::cash::by_hand::{FIRST_LIST, HELD_MAX, HandList, LAPSE_NAME};
+use payment::cash::{CashBook, Fact, Way};
+use payment::payout::id::PurseId;
+use payment::payout::settings::{Backend, DAY, Settings};
+use payment::payout::store;
+use payment::row::RowState;
+use payment::winners::Winners;
+use ticket::id::{BatchId, UserId};
+use ticket::money::{Fen, Tally};
+use world::UnixMs;
+use world::mutant::{Mutant, armed};
+
+use crate::release::Treasurer;
+
+/// Returns the time from which held money can lapse. Winners have as long to appeal as a bank's file would give them.
+pub fn deadline(book: &CashBook) -> Option<UnixMs> {
+    let first = book.booked_ms(&Fact::HandList(book.hand_lists().next()?.clone()))?;
+    Some(first.plus(DAY * Settings::new(Backend::File).deadline_days()))
+}
+
+impl Treasurer {
+    /// Returns true if finance pays the winners itself.
+    pub async fn pays_by_hand(&self) -> Result<bool> {
+        Ok(matches!(self.way().await?, None | Some(Way::ByHand)))
+    }
+
+    /// Returns the list that would follow those of the book.
+    async fn next_list(&self, book: &CashBook) -> Result<HandList> {
+        let sources = self.money().sources();
+        let manifest = &self.build().manifest;
+        let last = book.hand_lists().next_back();
+        let holds =
+            BTreeSet::from_iter(store::held(&*sources.kv, manifest.build).await.map_err(store_error)?);
+        let reading = "reading the winners";
+        let winners = Winners::begin(&*sources.kv, &*sources.queue, manifest).await;
+        let mut winners = winners.context(ErrorKind::Unavailable, reading)?;
+        let mut payees: BTreeSet<UserId> = BTreeSet::new();
+        let mut payable = Tally::default();
+        let mut held = BTreeSet::new();
+        let mut held_packets: BTreeMap<BatchId, Tally> = BTreeMap::new();
+        while let Some(rows) = winners.next_page().await.context(ErrorKind::Unavailable, reading)? {
+            let credited = rows.iter().filter(|row| row.state == RowState::Credited);
+            for row in credited.filter(|row| last.is_none_or(|last| last.held.contains(&row.user))) {
+                let is_held = !holds.is_empty() && holds.contains(&PurseId::of(manifest.build, &row.login()));
+                if is_held && !armed(Mutant::HandListHasHeld) {
+                    held.insert(row.user);
+                    held_packets.entry(row.packet.batch).or_default().add(row.amount);
+                } else {
+                    payees.insert(row.user);
+                    payable.add(row.amount);
+                }
+            }
+        }
+        Ok(HandList {
+            number: last.map_or(FIRST_LIST, |last| last.number.saturating_add(1)),
+            payees: Tally::new(payees.len() as u64, payable.fen),
+            held,
+            held_fen: held_packets.into_iter().map(|(batch, packets)| (batch, packets.fen)).collect(),
+        })
+    }
+
+    /// Books a refunded event's next list, unless one is open or nobody is left for it. It is safe to repeat.
+    pub(crate) async fn list_for_hand(&self, connected: &Connected, reason: &str) -> Result<()> {
+        let book = self.cash_book().await?;
+        let is_first = book.hand_lists().next().is_none() && book.paid_by_hand().is_none();
+        let may_follow = book.holding_list().is_some() && book.open_hand_list().is_none();
+        if is_first || may_follow {
+            let list = self.next_list(&book).await?;
+            if list.held.len() > HELD_MAX {
+                let message = format!(
+                    "{} winners are held, and a list for paying by hand can leave out {HELD_MAX}. Free some, or give the \
+                     cluster the back end \"file\" and run `hongbao payout reroute --build DIR`",
+                    list.held.len()
+                );
+                return Err(OpError::new(ErrorKind::Refused, message));
+            }
+            if list.payees.count > 0 || (is_first && !list.held.is_empty()) {
+                self.build().begin_step(connected).await?;
+                let booked =
+                    self.money().announce(connected, MoneyStep::Book(Fact::HandList(list)), reason).await;
+                booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
+            }
+        }
+        if self.cash_book().await?.open_hand_list().is_some() {
+            self.build().begin_step(connected).await?;
+            self.copy_cash_book().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the entry for the first list whose payment the cluster's book lacks, or else for the last.
+    pub(crate) async fn plan_paid_by_hand(&self, in_cluster: &CashBook) -> Result<Fact> {
+        let credited = self.credited_for_hand().await?;
+        let book = self.cash_book().await?;
+        let unbooked = book.hand_lists().find(|list| in_cluster.hand_payment(list.number).is_none());
+        if let Some(list) = unbooked.or(book.hand_lists().next_back()) {
+            return Ok(Fact::paid_list(list.number, list.payees.fen));
+        }
+        let held = if book.paid_by_hand().is_some() { 0 } else { self.next_list(&book).await?.held.len() };
+        if held > 0 {
+            return Err(self.needs_list(format!("{held} winners are held, so not all can have been paid")));
+        }
+        Ok(Fact::paid_list(FIRST_LIST, credited))
+    }
+
+    fn needs_list(&self, why: String) -> OpError {
+        let manifest = &self.build().manifest;
+        let finish = Next::finish_after(None, manifest.build, &manifest.event);
+        let message = format!("{why}: get the list of those who are payable with `{finish} --build DIR`");
+        OpError::new(ErrorKind::Refused, message).advising(finish)
+    }
+
+    /// Returns the entry that returns the held winners' money to the sponsors.
+    pub(crate) async fn plan_hand_lapse(&self, connected: &Connected) -> Result<Fact> {
+        let manifest = &self.build().manifest;
+        restored::check_checked(&*self.money().sources().kv, manifest.build).await?;
+        let book = self.cash_book().await?;
+        if let Some(entry) = book.get(LAPSE_NAME) {
+            return Ok(entry.fact.clone());
+        }
+        let nothing =
+            format!("finance pays event {} by hand, and no list holds a winner back", self.build().title());
+        let list = book.holding_list().context(ErrorKind::NotFound, nothing)?;
+        if book.open_hand_list().is_some() {
+            let message = format!(
+                "first pay list {}, and book that with `hongbao payout by-hand --build DIR`",
+                list.number
+            );
+            return Err(
+                OpError::new(ErrorKind::Refused, message).advising(Command::RefundShow.of(manifest.build))
+            );
+        }
+        let freed = self.next_list(&book).await?.payees;
+        if freed.fen != Fen::ZERO {
+            return Err(
+                self.needs_list(format!("{} winners were freed since list {}", freed.count, list.number))
+            );
+        }
+        let now = payout::report(connected).await?.now_ms;
+        if let Some(until_ms) = deadline(&book).filter(|until_ms| now < *until_ms) {
+            let deadline = local_time(until_ms, &manifest.timezone);
+            let message =
+                format!("held winners can be freed and paid until {deadline}; repeat the command then");
+            return Err(
+                OpError::new(ErrorKind::Refused, message).because(Reason::BeforeDeadline { until_ms })
+            );
+        }
+        Ok(Fact::HandLapse { batches: list.held_fen.clone() })
+    }
+}

@@ -1,0 +1,89 @@
+//! The check that ends a restore: treasurers compare a build's books with the statements of whoever pays.
+//!
+//! Invariant: no check is asked for while its statement has a payment that the books lack.
+//!
+//! Not here: booking those payments (`catch_up`), and reading the statement (crate `finance`).
+
+use std::collections::BTreeMap;
+
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
+use admin::money::{payout, restored, store_error};
+use admin::text::local_time;
+use payment::cash::{Fact, RestoreCheck};
+use payment::payout::id::OrderId;
+use payment::unchecked;
+use ticket::money::{Fen, Tally};
+use world::UnixMs;
+
+use crate::release::Treasurer;
+
+/// What treasurers have of the time that a restore may have lost.
+#[derive(Clone, Debug, Default)]
+pub struct Evidence {
+    /// The build's orders that the statements show as paid; `None` without statements.
+    pub paid: Option<BTreeMap<OrderId, Fen>>,
+    /// The time from which the statements are complete, if that is known.
+    pub from_ms: Option<UnixMs>,
+    pub until_ms: Option<UnixMs>,
+    /// True if treasurers go on without sufficient statements.
+    pub accepts_loss: bool,
+}
+
+impl Treasurer {
+    /// Returns the entry for a check, and true if the build still needs it.
+    pub(crate) async fn plan_check(
+        &self,
+        connected: &Connected,
+        evidence: &Evidence,
+    ) -> Result<(Fact, bool)> {
+        let kv = &*self.money().sources().kv;
+        let build = self.build().manifest.build;
+        let never = format!("event {} was not restored, so nothing is to be checked", self.build().title());
+        let mark = unchecked::last(kv, build).await?.context(ErrorKind::NotFound, never)?;
+        let &Evidence { from_ms, until_ms, accepts_loss, .. } = evidence;
+        let total = |paid: &BTreeMap<OrderId, Fen>| {
+            paid.values().fold(Tally::default(), |sum, fen| sum.plus(Tally::one(*fen)))
+        };
+        let stated = evidence.paid.as_ref().map(total);
+        let check = RestoreCheck { restored_ms: mark.restored_ms, until_ms, stated, accepts_loss };
+        if unchecked::read(kv, build).await?.is_none() {
+            return Ok((Fact::Checked(check), false));
+        }
+        if let Some(paid) = &evidence.paid {
+            self.check_booked(paid).await?;
+        }
+        restored::judge_check(kv, &mark, &check, payout::report(connected).await?.now_ms).await?;
+        if let Some(from_ms) = from_ms.filter(|from_ms| mark.since_ms < *from_ms && !accepts_loss) {
+            let time = |at| local_time(at, &self.build().manifest.timezone);
+            let message = format!(
+                "the statements begin at {}, and the books may lack payments since {}: add an earlier file or, if \
+                 these cover that time, give their beginning as --statement-from",
+                time(from_ms),
+                time(mark.since_ms)
+            );
+            return Err(OpError::new(ErrorKind::Refused, message).because(restored::reason_of(&mark)));
+        }
+        Ok((Fact::Checked(check), true))
+    }
+
+    async fn check_booked(&self, paid: &BTreeMap<OrderId, Fen>) -> Result<()> {
+        let unbooked = unchecked::unbooked(&*self.money().sources().kv, paid).await.map_err(store_error)?;
+        let Tally { count, fen } = unbooked;
+        if count == 0 {
+            return Ok(());
+        }
+        let release = match self.terms_in_force().await? {
+            Some(_) => "",
+            None => {
+                " The books have released nothing yet, so first run `hongbao event finish --build DIR --out closing`."
+            }
+        };
+        let message = format!(
+            "the books lack {count} of the statement's payments, with {fen} yuan, and would pay that money again. Book a \
+             bank's results with `hongbao payout import FILE --build DIR`, and other statements with `hongbao money \
+             catch-up --build DIR --statement FILE`. Then repeat this command.{release}"
+        );
+        Err(OpError::new(ErrorKind::Refused, message).because(Reason::PaymentsUnbooked { count, fen }))
+    }
+}

@@ -1,0 +1,71 @@
+//! A restore from a copy of the store that lacks the last bank file and transfer pays neither again.
+
+use std::fs;
+use std::time::Duration;
+
+use admin::text::rfc3339;
+use tests::{LIBFAKETIME, Ran, eventually, run};
+use world::Clock;
+use world::clock::SystemClock;
+
+use super::company::{BackEnd, Company, FINISH, LAUNCH, REFUSED, RESUME_PAYOUTS};
+use super::files::copy;
+
+const CHECK: &str = "money check --build BUILD --yes -o json";
+const TRANSFER: &str = "refund transferred --build BUILD --sponsor 1 --yuan 1000 --reference T-1 --yes";
+const EXPORT: &str = "payout export --build BUILD --new --out again.csv --yes -o json";
+
+/// Runs a command line four days from now, until it no longer has to wait.
+fn later(company: &Company, line: &str) -> Ran {
+    eventually(line, || {
+        let mut command = company.command("ada", line);
+        command.env("LD_PRELOAD", LIBFAKETIME).env("FAKETIME", "+4d").env("DONT_FAKE_MONOTONIC", "1");
+        Some(run(&mut command)).filter(|ran| !company.is_to_be_repeated(ran))
+    })
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
+fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once() {
+    let mut company = Company::with_store(BackEnd::BankFiles);
+    company.insists(LAUNCH).expect(0);
+    let paid_fen = company.win("mei");
+    company.release("build");
+    company.save_snapshot();
+    company.end_treasury("-TERM");
+    copy(&company.file("store"), &company.file("copy"));
+    company.pay_by_bank("build", "mei");
+    let refunded_fen = company.json(FINISH)["totals"]["refunded_fen"].as_u64().expect("fen");
+    company.insists(TRANSFER).expect(0);
+    company.lose_the_rest();
+    fs::remove_dir_all(company.file("store")).expect("deleted");
+
+    let (into, restored) =
+        company.restore_into_new_dir(company.bare_command("backup restore --from HOME/copy"));
+    restored.expect(0);
+    company.start_restored(into);
+    company.insists(RESUME_PAYOUTS).expect(0);
+    company.insists(EXPORT).fails(REFUSED, "unchecked");
+    company.insists("refund run --build BUILD --yes -o json").fails(REFUSED, "unchecked");
+    let with_results = format!("{CHECK} --statement result.csv");
+    company.insists(&with_results).fails(REFUSED, "payments_unbooked");
+    company.insists("payout import result.csv --build BUILD --yes").expect(0);
+    company.insists(TRANSFER).expect(0);
+    company.insists(&with_results).fails(REFUSED, "unchecked").says(REFUSED, &["may still be paying"]);
+    company
+        .insists(&format!("{FINISH} --accept incomplete --reason restored -o json"))
+        .fails(REFUSED, "unchecked");
+
+    company.cluster.run("dev down").expect(0);
+    later(&company, "dev up").expect(0);
+    let until =
+        format!("--statement-until {}", rfc3339(SystemClock::default().now().plus(Duration::from_hours(90))));
+    later(&company, &format!("{CHECK} {until}")).says(REFUSED, &["add --statement"]);
+    later(&company, &with_results).says(REFUSED, &["have to reach"]);
+    later(&company, &format!("{with_results} {until}")).expect(0);
+    assert_eq!(later(&company, EXPORT).expect(0).json()["listed"]["count"], 0);
+    later(&company, &format!("{FINISH} --accept incomplete --reason restored")).expect(0);
+    let shown = later(&company, "refund show --build BUILD -o json").expect(0).json();
+    assert_eq!(shown["total"]["payouts"]["paid_fen"], paid_fen, "{shown}");
+    assert_eq!(shown["sponsors"][0]["due_fen"], refunded_fen - 100_000, "{shown}");
+}
