@@ -29,6 +29,7 @@ use world::rng::Seed;
 use world::subject::NodeRole;
 use world::{NodeId, UnixMs};
 
+use self::deposits::Deposits;
 use self::terms::Terms;
 use crate::drill::own_event::inputs::slot_table;
 use crate::env::disk::SimDisk;
@@ -59,12 +60,17 @@ pub struct Minted {
 impl Minted {
     /// Mints the event of a seed with the production planner.
     pub fn mint(seed: u64, knobs: &Knobs, nodes: &[NodeId]) -> Result<Minted, OpError> {
-        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, nodes, 0))
+        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, nodes, (Deposits::default(), 0)))
     }
 
-    /// Mints a further event during a run.
-    pub(crate) fn mint_later(seed: u64, knobs: &Knobs, elapsed_ms: u64) -> Result<Minted, OpError> {
-        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, &[], elapsed_ms))
+    /// Mints a further event during a run. Its script lists these deposits, and new ones for what they lack.
+    pub(crate) fn mint_later(
+        seed: u64,
+        knobs: &Knobs,
+        listed: &Deposits,
+        elapsed_ms: u64,
+    ) -> Result<Minted, OpError> {
+        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, &[], (listed.clone(), elapsed_ms)))
     }
 
     fn mint_in(
@@ -72,11 +78,10 @@ impl Minted {
         seed: u64,
         knobs: &Knobs,
         nodes: &[NodeId],
-        elapsed_ms: u64,
+        (mut deposits, elapsed_ms): (Deposits, u64),
     ) -> Result<Minted, OpError> {
         let at = |name: &str| dir.join(name);
         fs::write(at("budget.csv"), budget(knobs)).context(ErrorKind::Other, "writing the budget")?;
-        let mut deposits = deposits::Deposits::default();
         if knobs.own_event.is_none() {
             deposits.top_up(terms(knobs)?.totals_fen(), &format!("{seed:x}"), elapsed_ms);
         }

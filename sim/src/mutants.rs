@@ -240,6 +240,9 @@ fn preset_of_cash(mutant: Mutant) -> Preset {
     use Step::*;
     Preset::week(match mutant {
         M::DepositPerRow => &[Advised, WinHalf, MoveRows],
+        M::ExportRepeats => &[ByFile, WinHalf, Release, Export, Export],
+        M::DepositCountedTwice => &[Advised, LaunchTwice, WinHalf],
+        M::RestoreUnchecked => &[ByFile, WinHalf, Release, RestoreStale],
         M::HandListHasHeld => &[Advised, ByHand, Win, Hold, Late, Advice],
         M::WayFromSettings => &[Advised, ByHand, WinHalf, Late, Advice, SwitchBackEnd],
         M::LapseAdvisedFirst => &[Advised, WinHalf, Release, Win, Late],

@@ -186,6 +186,12 @@ mutants! {
     WayFromSettings = "way-from-settings",
     /// A list for paying by hand has the held winners too.
     HandListHasHeld = "hand-list-has-held",
+    /// An export lists the open orders of earlier files without being told to.
+    ExportRepeats = "export-repeats",
+    /// A bank's reference counts again in the next event.
+    DepositCountedTwice = "deposit-counted-twice",
+    /// A restore takes its log for the newest.
+    RestoreUnchecked = "restore-unchecked",
     /// After the deadline, the advice is to let all owed money lapse.
     LapseAdvisedFirst = "lapse-advised-first",
     /// A return overwrites its payment.

@@ -11,6 +11,7 @@ use ticket::id::BuildId;
 use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
 use super::{BalanceBook, Change, Holder, Line, SponsorAccount, total};
 use crate::payout::settings::day_of;
@@ -204,7 +205,9 @@ impl<'d> Draft<'d> {
         }
         for deposit in listed.iter().filter(|deposit| !deposit.fen.is_zero()) {
             let ListedDeposit { fen, date, reference, .. } = deposit;
-            if let Some(earlier) = booked.get(reference.as_str()) {
+            if let Some(earlier) =
+                booked.get(reference.as_str()).filter(|_| !armed(Mutant::DepositCountedTwice))
+            {
                 let left =
                     total(earlier.sums.iter().copied()).checked_sub(earlier.taken_back).unwrap_or_default();
                 let is_own = |(id, holder): &(u32, &Holder)| {

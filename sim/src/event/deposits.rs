@@ -11,10 +11,12 @@ use ticket::manifest::Manifest;
 use ticket::money::Fen;
 
 const FIRST_DATE: Date = Date::constant(2016, 1, 25);
+/// The beginning of the reference of a deposit that no bank has seen.
+pub(crate) const PHANTOM: &str = "phantom-";
 /// Two plans of a run lie further apart than this.
 const MS_PER_DATE: u64 = 100;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Deposits(Vec<ListedDeposit>);
 
 /// Returns the most that each sponsor's rows have added up to.
@@ -47,6 +49,14 @@ impl Deposits {
                 self.0.push(ListedDeposit { sponsor_id, fen, date: date.to_string(), reference });
             }
         }
+    }
+
+    /// Returns these with a further row, which no payment stands for, and that row.
+    pub fn with_phantom(&self, fen: Fen) -> (Deposits, ListedDeposit) {
+        let first = &self.0[0];
+        let phantom =
+            ListedDeposit { fen, reference: format!("{PHANTOM}{}", first.reference), ..first.clone() };
+        (Deposits(self.0.iter().chain([&phantom]).cloned().collect()), phantom)
     }
 
     /// Appends their tables to a script.

@@ -17,10 +17,19 @@ pub struct SeenCash {
     pub tax_returns: BTreeMap<String, TaxReturn>,
     /// Users who were held when money lapsed.
     pub held_at_lapse: BTreeSet<Login>,
+    /// The refunds that the bank has sent.
+    pub transfers: Vec<Transfer>,
     /// The numbers of the lists that finance has paid by hand.
     pub paid_lists: BTreeSet<u32>,
     /// True once the advice has led to the event's deletion.
     pub has_ended: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Transfer {
+    pub sponsor_id: u32,
+    pub fen: u64,
+    pub reference: String,
 }
 
 /// A sponsor's bank account.

@@ -153,6 +153,17 @@ pub struct SeenRelease {
     pub answered: BTreeSet<OrderId>,
 }
 
+impl SeenEvent {
+    /// Returns what commands show as paid for a user's unknown packets. Only a catch-up shows that of a user without a purse.
+    pub fn written_off(&self, user: &Login) -> u64 {
+        let purse = self.outcome.as_ref().and_then(|outcome| outcome.purses.get(user));
+        purse.map_or_else(
+            || self.unexplained.get(user).copied().unwrap_or_default(),
+            |purse| purse.written_off,
+        )
+    }
+}
+
 impl WeekHistory {
     pub fn may_be_held(&self, build: BuildId, user: &Login) -> bool {
         self.holds.iter().any(|hold| hold.build == build && hold.user == *user && !hold.is_lifted)

@@ -58,12 +58,6 @@ fn check_promises(event: &SeenEvent, findings: &mut Findings) {
     }
 }
 
-/// Returns what commands show as paid for a user's unknown packets. Only a catch-up shows that of a user without a purse.
-fn written_off(event: &SeenEvent, outcome: &EventOutcome, user: &Login) -> u64 {
-    let listed = || event.unexplained.get(user).copied().unwrap_or_default();
-    outcome.purses.get(user).map_or_else(listed, |purse| purse.written_off)
-}
-
 fn check_user(history: &WeekHistory, event: &SeenEvent, user: &Login, findings: &mut Findings) {
     let build = event.build;
     let won = || event.told.iter().filter(|((winner, _), _)| winner == user);
@@ -76,7 +70,7 @@ fn check_user(history: &WeekHistory, event: &SeenEvent, user: &Login, findings: 
     let shown = outcome.purses.get(user).cloned().unwrap_or_default();
     let lost = won().filter(|((_, packet), told)| told.may_be_lost && !shown.packets.contains(packet));
     let lost: u64 = lost.map(|(_, told)| told.fen).sum();
-    let written_off = written_off(event, outcome, user);
+    let written_off = event.written_off(user);
     findings.must(written_off <= lost, None, || {
         format!("{facts}; {written_off} are written off, and {lost} were lost")
     });
@@ -95,7 +89,7 @@ fn check_sponsors(history: &WeekHistory, event: &SeenEvent, outcome: &EventOutco
     let unpaid: u64 = outcome.purses.values().map(|purse| purse.unpaid).sum();
     let refunded = outcome.refunded;
     let users: BTreeSet<&Login> = outcome.purses.keys().chain(event.unexplained.keys()).collect();
-    let written_off: u64 = users.into_iter().map(|user| written_off(event, outcome, user)).sum();
+    let written_off: u64 = users.into_iter().map(|user| event.written_off(user)).sum();
     findings.must(paid + unpaid + refunded == funded + written_off, None, || {
         format!("of the {funded} fen of build {build}, {paid} were paid, {unpaid} are unpaid and {refunded} refunded")
     });

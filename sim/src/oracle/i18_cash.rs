@@ -2,7 +2,8 @@
 //! the tax on what winners kept. Following the advice ends every event, and lapses only money that could not be paid.
 //!
 //! Limits: of a user who was paid in part, outsiders cannot tell whose packets were paid, so each sponsor's share has
-//! bounds, and only their sum is exact. A payee who ever had trouble, or whose payment came back, may go unpaid.
+//! bounds, and only their sum is exact. A payee who ever had trouble, or whose payment came back, may go unpaid, and so
+//! may a packet that a restore has lost. The company bears what was paid for such a packet, if a command shows that.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,10 @@ use crate::history::week::{SeenEvent, WeekHistory};
 struct Winner {
     told_by_sponsor: BTreeMap<u32, u64>,
     kept: u64,
+    /// The part of that which no sponsor has paid for.
+    written_off: u64,
+    /// The packets that a restore may have lost.
+    may_be_lost: u64,
 }
 
 impl Winner {
@@ -28,7 +33,11 @@ impl Winner {
     /// Returns the minimum and the maximum that this user can have kept of one sponsor's money.
     fn kept_of(&self, sponsor: u32) -> [u64; 2] {
         let own = self.told_by_sponsor.get(&sponsor).copied().unwrap_or(0);
-        [self.kept.saturating_sub(self.told() - own), own.min(self.kept)]
+        [self.charged().saturating_sub(self.told() - own), own.min(self.charged())]
+    }
+
+    fn charged(&self) -> u64 {
+        self.kept.saturating_sub(self.written_off)
     }
 }
 
@@ -38,12 +47,14 @@ pub fn check(history: &WeekHistory) -> Option<Verdict> {
         return None;
     }
     let mut findings = Findings::new("I18", "the cash and the tax add up for one who follows the advice");
+    let mut all_winners = Vec::new();
     for event in &history.events {
         let winners = winners(history, event);
         check_winners(history, event, &winners, &mut findings);
-        check_sponsors(event, &winners, &mut findings);
         check_tax(event, &winners, &mut findings);
+        all_winners.extend(winners.into_values());
     }
+    check_sponsors(history, &all_winners, &mut findings);
     Some(
         findings
             .verdict(|_| format!("the accounts and tax returns of {} events agree", history.events.len())),
@@ -56,6 +67,8 @@ fn winners(history: &WeekHistory, event: &SeenEvent) -> BTreeMap<Login, Winner> 
         let winner = winners.entry(*user).or_default();
         *winner.told_by_sponsor.entry(event.cash.sponsors[&packet.batch]).or_default() += told.fen;
         winner.kept = history.received(event.build, user);
+        winner.written_off = event.written_off(user);
+        winner.may_be_lost += if told.may_be_lost { told.fen } else { 0 };
     }
     winners
 }
@@ -74,31 +87,39 @@ fn check_winners(
             history.payments.iter().any(|payment| payment.id.purse == purse && payment.is_returned);
         let is_unpayable =
             has_return || history.troubled.contains(user) || event.cash.held_at_lapse.contains(user);
-        let is_right = winner.kept == winner.told() || (is_unpayable && winner.kept < winner.told());
+        let is_right = winner.kept <= winner.told()
+            && (is_unpayable || winner.told() - winner.kept <= winner.may_be_lost);
         findings.must(is_right, None, || {
             format!("user {user} won {} fen in build {build}, and has got {}", winner.told(), winner.kept)
         });
     }
 }
 
-fn check_sponsors(event: &SeenEvent, winners: &BTreeMap<Login, Winner>, findings: &mut Findings) {
-    let build = event.build;
+/// Adds up each sponsor's accounts of all events, because a balance can fund another event.
+fn check_sponsors(history: &WeekHistory, winners: &[Winner], findings: &mut Findings) {
+    let mut accounts: BTreeMap<u32, SponsorAccount> = BTreeMap::new();
+    for (sponsor, account) in history.events.iter().flat_map(|event| &event.cash.accounts) {
+        let sum = accounts.entry(*sponsor).or_default();
+        sum.paid_in += account.paid_in;
+        sum.got_back += account.got_back;
+        sum.stated_rest += account.stated_rest;
+    }
     let mut all_spent = 0;
-    for (sponsor, SponsorAccount { paid_in, got_back, stated_rest }) in &event.cash.accounts {
-        let spent = i128::from(*paid_in) - i128::from(*got_back) - i128::from(*stated_rest);
+    for (sponsor, SponsorAccount { paid_in, got_back, stated_rest }) in accounts {
+        let spent = i128::from(paid_in) - i128::from(got_back) - i128::from(stated_rest);
         let [minimum, maximum] =
-            [0, 1].map(|bound| winners.values().map(|winner| winner.kept_of(*sponsor)[bound]).sum::<u64>());
+            [0, 1].map(|bound| winners.iter().map(|winner| winner.kept_of(sponsor)[bound]).sum::<u64>());
         findings.must((i128::from(minimum)..=i128::from(maximum)).contains(&spent), None, || {
             format!(
-                "sponsor {sponsor} paid in {paid_in} fen for build {build}, got back {got_back}, and has {stated_rest} \
-                 left, but the winners have {minimum} to {maximum}"
+                "sponsor {sponsor} paid in {paid_in} fen, got back {got_back}, and has {stated_rest} left, but the \
+                 winners have {minimum} to {maximum}"
             )
         });
         all_spent += spent;
     }
-    let kept: u64 = winners.values().map(|winner| winner.kept).sum();
-    findings.must(all_spent == i128::from(kept), None, || {
-        format!("the sponsors of build {build} have spent {all_spent} fen, but the winners have {kept}")
+    let charged: u64 = winners.iter().map(Winner::charged).sum();
+    findings.must(all_spent == i128::from(charged), None, || {
+        format!("the sponsors have spent {all_spent} fen, but the winners have {charged}")
     });
 }
 
@@ -106,7 +127,8 @@ fn check_tax(event: &SeenEvent, winners: &BTreeMap<Login, Winner>, findings: &mu
     let build = event.build;
     let due: u64 = winners.values().map(|winner| winner.kept).sum();
     let filed: i64 = event.cash.tax_returns.values().map(|tax| tax.filed).sum();
-    findings.must(u64::try_from(filed) == Ok(due), None, || {
+    let booked: u64 = winners.values().map(Winner::charged).sum();
+    findings.must(u64::try_from(filed).is_ok_and(|filed| (booked..=due).contains(&filed)), None, || {
         format!("{filed} fen of tax were filed for build {build}, and {due} are due")
     });
     for (month, tax) in &event.cash.tax_returns {

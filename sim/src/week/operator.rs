@@ -4,6 +4,7 @@
 
 mod advice;
 mod cash;
+mod checks;
 mod damage;
 mod events;
 mod files;
@@ -18,6 +19,7 @@ mod replaced;
 mod restores;
 mod revocations;
 mod rush;
+mod slips;
 mod straggler;
 mod treasuries;
 mod updates;
@@ -128,6 +130,8 @@ pub(super) struct Operator {
     is_restoring: bool,
     /// The events that ran while a copy of the store grew stale, from which they were then restored.
     stale_events: BTreeSet<usize>,
+    /// The event of which a bank has paid a file that the restored copy lacks.
+    lost_file_of: Option<usize>,
     was_restored: bool,
     lost_zone: Option<ZoneId>,
     /// Chance for the moments at which commands are killed; `None` while none is.
@@ -215,6 +219,7 @@ impl Operator {
             replaced: None,
             is_restoring: false,
             stale_events: BTreeSet::new(),
+            lost_file_of: None,
             was_restored: false,
             lost_zone: None,
             interruptions: Mutex::default(),
@@ -330,6 +335,7 @@ impl Operator {
             Step::Overdue => self.pass_next_deadline().boxed_local(),
             Step::NextEvent => self.next_event(launches::Launch::Plain).boxed_local(),
             Step::Relaunch => self.relaunch(number).boxed_local(),
+            Step::LaunchTwice => self.launch_twice().boxed_local(),
             Step::Abandon => async move { self.abandon() }.boxed_local(),
             Step::Amend => self.amend(number, events::Amendment::Drawn).boxed_local(),
             Step::MoveRows => self.amend(number, events::Amendment::MovedRows).boxed_local(),

@@ -1,6 +1,6 @@
 //! The world outside the cluster: wallets that fail for single payees, and a bank that pays files.
 //!
-//! Invariant: a wallet pays an id once. The bank does not know ids: it pays every line that is marked as new.
+//! Invariant: a wallet pays an id once. The bank does not know ids: it pays every line that it is handed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,6 +50,8 @@ pub struct Outside {
     pub doubtful_day: Option<u64>,
     /// Orders of the files that finance has given to the bank.
     pub filed: BTreeSet<OrderId>,
+    /// The references of the sponsors' payments.
+    pub deposits: BTreeSet<String>,
     /// Orders that the wallet has taken and not decided.
     waiting: BTreeMap<OrderId, Payment>,
 }
@@ -86,17 +88,14 @@ impl Outside {
         found.map(|payment| Fen::new(payment.fen))
     }
 
-    /// Has the bank carry out a line of a file. Finance strikes out a repeated line that it has sent before.
-    pub fn pay_line(&mut self, line: &Listed) -> Option<OrderState> {
-        let is_first = self.filed.insert(line.id);
-        if !is_first && !line.is_new {
-            return None;
-        }
+    /// Has the bank carry out a line of a file.
+    pub fn pay_line(&mut self, line: &Listed) -> OrderState {
+        self.filed.insert(line.id);
         if self.troubles.contains_key(&line.payee) {
-            return Some(OrderState::Refused);
+            return OrderState::Refused;
         }
         self.pay(PaidBy::Bank, line.id, line.payee, line.amount);
-        Some(OrderState::Paid)
+        OrderState::Paid
     }
 
     /// Returns a wallet's answer; `None` stands for HTTP 500.

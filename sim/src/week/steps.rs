@@ -22,8 +22,9 @@ const MAINTENANCE: [Step; 2] = [Step::Update, Step::ReplaceMachine];
 /// One episode in this many is followed by damage to the store.
 const DAMAGE_ONE_IN: u32 = 10;
 const DAMAGE: [Step; 2] = [Step::DamageStore, Step::RollBackStore];
-/// One episode in this many is followed by a revocation or, unless the operator follows advice, by a stale restore.
+/// One episode in this many is followed by a revocation, or by a stale restore.
 const MISHAP_ONE_IN: u32 = 10;
+const MISHAPS: [Step; 2] = [Step::Revoke, Step::RestoreStale];
 /// After one in this many episodes with a restore, the old cluster comes back.
 const COME_BACK_ONE_IN: u32 = 2;
 
@@ -35,7 +36,7 @@ pub enum Step {
     Limits,
     /// The cluster begins without a back end, so finance pays by hand.
     ByHand,
-    /// The operator ends events only by following advice, and I18 judges the cash. Restores do not belong here.
+    /// The operator ends events only by following advice, and I18 judges the cash.
     Advised,
     /// As `next-event`, but the treasury follows the new event.
     LaunchFollowed,
@@ -99,6 +100,8 @@ pub enum Step {
     NextEvent,
     /// `event launch` is repeated, with the inputs from which the event began.
     Relaunch,
+    /// The next event is launched with a mistyped deposit, cancelled, and launched again with the true ones.
+    LaunchTwice,
     /// Finance builds the next event from another budget, and does not activate it.
     Abandon,
     /// The event is amended.
@@ -277,6 +280,9 @@ const ADVISED_EPISODES: &[(u32, &[Step])] = {
         (2, &[Amend, Win]),
         (3, &[MoveRows, Win]),
         (1, &[Amend, Undo]),
+        (2, &[LaunchTwice, WinHalf]),
+        (1, &[Snapshot, WinHalf, Release, Restore]),
+        (1, &[NextEvent, Day, Day, RestoreStale]),
         (1, &[Hold, WinHalf]),
         (2, &[HoldLasting, NextEvent, WinHalf, Release]),
         (2, &[Unhold]),
@@ -356,7 +362,6 @@ pub fn draw(seed: u64) -> Vec<Step> {
     let maintenance_chance = &mut stream(seed, Purpose::Week, 4);
     let damage_chance = &mut stream(seed, Purpose::Week, 5);
     let mishap_chance = &mut stream(seed, Purpose::Week, 6);
-    let mishaps: &[Step] = if is_advised { &[Step::Revoke] } else { &[Step::Revoke, Step::RestoreStale] };
     let store_episodes = if is_advised { ADVISED_STORE_EPISODES } else { STORE_EPISODES };
     let mut steps = Vec::from_iter(is_advised.then_some(Step::Advised));
     steps.extend(back_ends.choose(chance).copied().flatten());
@@ -373,7 +378,7 @@ pub fn draw(seed: u64) -> Vec<Step> {
             steps.extend(DAMAGE.choose(damage_chance));
         }
         if mishap_chance.random_ratio(1, MISHAP_ONE_IN) {
-            steps.extend(mishaps.choose(mishap_chance));
+            steps.extend(MISHAPS.choose(mishap_chance));
         }
         if drawn.contains(&Step::Restore) && mishap_chance.random_ratio(1, COME_BACK_ONE_IN) {
             steps.push(Step::ComeBack);

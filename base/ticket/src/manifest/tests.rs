@@ -296,6 +296,18 @@ fn the_format_of_an_extended_brand_is_frozen() {
     assert_eq!(serde_json::to_string(&campaign.brand).unwrap(), EXTENDED_BRAND);
 }
 
+/// The deposits of a manifest of format 7.
+const DEPOSITS: &str = r#"[{"sponsor_id":1001,"fen":120000,"date":"2027-01-25","reference":"B-1"}]"#;
+
+#[test]
+fn the_format_of_listed_deposits_is_frozen() {
+    let listing = Manifest { format: 7, deposits: serde_json::from_str(DEPOSITS).unwrap(), ..manifest() };
+    let (_dir, path) = published(&listing);
+    let loaded = load::<Manifest>(&path).unwrap();
+    assert_eq!(loaded.oldest_format(), 7);
+    assert!(serde_json::to_string(&loaded).unwrap().contains(&format!(r#""deposits":{DEPOSITS}"#)));
+}
+
 #[test]
 fn each_extension_of_a_brand_needs_format_6() {
     let all: BTreeMap<String, serde_json::Value> = serde_json::from_str(EXTENDED_BRAND).unwrap();

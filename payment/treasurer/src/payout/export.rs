@@ -16,6 +16,7 @@ use ticket::digest::Digest;
 use ticket::money::{Fen, Tally};
 use ticket::sign::SigningKey;
 use world::disk::Disk;
+use world::mutant::{Mutant, armed};
 
 use super::bank_files::Seen;
 use super::seal;
@@ -58,7 +59,7 @@ impl ExportPlan {
 
     /// Refuses repeated orders, for a file in which they would look like new ones.
     pub fn check_no_repeats(&self) -> Result<()> {
-        if self.outlook.repeated.count > 0 {
+        if self.outlook.repeated.count > 0 && !armed(Mutant::ExportRepeats) {
             let message = format!(
                 "{} are from earlier exports, and a bank may pay them again; add --new or, if no earlier file has \
                  reached the bank, --repeat",

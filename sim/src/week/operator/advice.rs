@@ -25,6 +25,7 @@ use world::UnixMs;
 use super::events::ARCHIVE;
 use super::frontend::procedure;
 use super::launches::folder;
+use super::outbox::again_of;
 use super::{Done, HOUR, LATE_DAYS, Operator, Phase, not_yet, skip_to};
 use crate::week::outside::now;
 use crate::week::steps::Step;
@@ -41,7 +42,7 @@ const LATE_ONE_IN: u32 = 10;
 const PAYERS_WORK_FOR: Duration = Duration::from_secs(1);
 
 /// The operator's next move after a command.
-enum Then {
+pub(super) enum Then {
     AskAgain,
     WaitUntil(UnixMs),
 }
@@ -145,8 +146,7 @@ impl Operator {
             Command::EventFinish => return self.finish_as_advised(number).boxed_local().await,
             Command::PayoutStatus | Command::Status => return Ok(tomorrow()),
             Command::PayoutExport => {
-                let again = option(next, "--again").and_then(|number| number.parse().ok());
-                self.export_as_advised(number, again).boxed_local().await?;
+                self.export_as_advised(number, again_of(next)).boxed_local().await?;
                 return Ok(tomorrow());
             }
             Command::PayoutImport => return self.import_as_advised(number).boxed_local().await,
@@ -188,8 +188,9 @@ impl Operator {
         Ok(Then::AskAgain)
     }
 
-    async fn finish_as_advised(&mut self, number: usize) -> Result<Then> {
+    pub(super) async fn finish_as_advised(&mut self, number: usize) -> Result<Then> {
         self.events[number].phase = Phase::Closed;
+        self.book_statement(number).boxed_local().await?;
         let treasurer = self.treasurer(self.dir(number))?;
         let options = FinishOptions {
             grace_ms: None,
@@ -229,7 +230,7 @@ impl Operator {
         {
             return Ok(Then::AskAgain);
         }
-        self.book_unfiled_orders(number).await?;
+        self.book_unfiled_orders(number, |purse| purse.hold.is_some()).await?;
         self.outside().decide();
         self.book_open_orders(number).await?;
         Ok(tomorrow())

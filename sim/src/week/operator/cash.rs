@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::error::{Context, ErrorKind, OpError, Reason, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::text::timezone;
 use finance::error::FinanceError;
 use finance::source::Source;
@@ -15,17 +15,15 @@ use finance::{hand_list, tax};
 use payment::cash::Way;
 use payment::payout::id::PurseId;
 use payment::payout::settings::DAY;
-use payment::unchecked;
 use ticket::campaign::TaxRate;
 use ticket::view_counts::ViewCounts;
-use treasurer::balances::{self, SponsorBooking};
+use treasurer::balances;
 use treasurer::cash::{self, Booking};
-use treasurer::restore_check::Evidence;
 use world::text::Language;
 
-use super::{Done, Operator, Phase, REASON, broken, skip_to};
-use crate::env::time;
-use crate::history::cash::{TAX_HUNDREDTHS_OF_PERCENT, TaxReturn};
+use super::{Done, Operator, Phase, REASON, skip_to};
+use crate::event::deposits::PHANTOM;
+use crate::history::cash::{TAX_HUNDREDTHS_OF_PERCENT, TaxReturn, Transfer};
 use crate::history::week::PaidBy;
 use crate::week::outside::now;
 
@@ -37,15 +35,15 @@ fn unread(error: impl Into<FinanceError>) -> OpError {
 }
 
 impl Operator {
-    /// Has the sponsors pay the deposits that the plan in force is the first to list.
+    /// Has the sponsors pay those deposits of the plan in force that they have not paid yet.
     pub(super) fn pay_in(&self, number: usize) {
-        let mut editions = self.events[number].editions.iter().rev();
-        let (dir, terms) = editions.next().expect("an event has a plan");
-        let paid = editions.next().map_or(0, |(earlier, _)| earlier.manifest.deposits.len());
-        let cash = &mut self.seen(number).cash;
-        cash.sponsors.extend(terms.sponsors());
-        for deposit in &dir.manifest.deposits[paid..] {
-            cash.accounts.entry(deposit.sponsor_id).or_default().paid_in += deposit.fen.get();
+        let (dir, terms) = self.events[number].editions.last().expect("an event has a plan");
+        self.seen(number).cash.sponsors.extend(terms.sponsors());
+        for deposit in dir.manifest.deposits.iter().filter(|deposit| !deposit.reference.starts_with(PHANTOM))
+        {
+            let is_new = self.outside().deposits.insert(deposit.reference.clone());
+            let paid = if is_new { deposit.fen.get() } else { 0 };
+            self.seen(number).cash.accounts.entry(deposit.sponsor_id).or_default().paid_in += paid;
         }
     }
 
@@ -119,38 +117,24 @@ impl Operator {
         Ok(())
     }
 
-    /// Runs `money check` for each event. The treasurers know that the bank has paid nothing that the store lacks.
-    pub(super) async fn check_restored(&self) -> Result<()> {
-        for number in 0..self.events.len() {
-            let treasurer = self.treasurer(self.dir(number))?;
-            let kv = &*treasurer.money().sources().kv;
-            let build = self.dir(number).manifest.build;
-            if self.command(async |_| Ok(unchecked::read(kv, build).await?)).await?.is_none() {
-                continue;
-            }
-            match self.book_cash(number, &Booking::Check(Evidence::default())).await {
-                Err(refusal) if matches!(refusal.reason(), Some(Reason::Unchecked { .. })) => {}
-                Err(failure) => return Err(failure),
-                Ok(()) => return broken(format!("build {build} counts as checked without a statement")),
-            }
-            self.book_cash(number, &Booking::Check(Evidence { accepts_loss: true, ..Evidence::default() }))
-                .await?;
+    /// Has the bank transfer what the statements call due. Returns those transfers.
+    pub(super) async fn send_refunds(&self, number: usize) -> Result<Vec<Transfer>> {
+        let mut sent = Vec::new();
+        for statement in self.read_statements(number).await?.iter().filter(|it| !it.returns.due_fen.is_zero())
+        {
+            let (sponsor_id, fen) = (statement.money.sponsor_id, statement.returns.due_fen.get());
+            let cash = &mut self.seen(number).cash;
+            cash.accounts.entry(sponsor_id).or_default().got_back += fen;
+            sent.push(Transfer { sponsor_id, fen, reference: format!("T-{}", cash.transfers.len()) });
+            cash.transfers.extend(sent.last().cloned());
         }
-        Ok(())
+        Ok(sent)
     }
 
-    /// Transfers what the statements call due, and books it.
-    pub(super) async fn transfer_refunds(&self, number: usize) -> Result<()> {
-        for statement in self.read_statements(number).await? {
-            let sponsor_id = statement.money.sponsor_id;
-            let due = statement.returns.due_fen;
-            if due.is_zero() {
-                continue;
-            }
-            self.seen(number).cash.accounts.entry(sponsor_id).or_default().got_back += due.get();
-            let reference = format!("T-{}", time::elapsed_ms());
-            let booking = SponsorBooking::Transferred(due);
-            self.book_cash(number, &Booking::OfSponsor { sponsor_id, booking, reference }).await?;
+    /// Does the same, and books them.
+    pub(super) async fn transfer_refunds(&mut self, number: usize) -> Result<()> {
+        for transfer in self.send_refunds(number).await? {
+            self.book_transfer_carelessly(number, &transfer).await?;
         }
         Ok(())
     }

@@ -30,6 +30,7 @@ use super::frontend::procedure;
 use super::launches::{Launch, backup, folder};
 use super::{Done, Event, Operator, Phase, broken, not_yet, skip_to};
 use crate::env::time;
+use crate::event::deposits::Deposits;
 use crate::event::{Minted, terms, write_tree};
 use crate::history::week::{EventOutcome, SeenEvent, ShownPurse};
 use crate::host::operator::amender::plan_amended;
@@ -62,10 +63,15 @@ impl Operator {
     }
 
     pub(super) async fn next_event(&mut self, launch: Launch) -> Done {
+        self.launch_with(launch, Deposits::default()).await
+    }
+
+    /// Launches the next event with a script that lists these deposits too.
+    pub(super) async fn launch_with(&mut self, launch: Launch, listed: Deposits) -> Done {
         self.close_events().await?;
         let number = self.events.len();
         let knobs = self.next_knobs();
-        let minted = Minted::mint_later(self.chance.random(), &knobs, time::elapsed_ms())?;
+        let minted = Minted::mint_later(self.chance.random(), &knobs, &listed, time::elapsed_ms())?;
         write_tree(&self.disk, &backup(number), &minted.build);
         if launch == Launch::Unseeded {
             self.unseed(&backup(number))?;

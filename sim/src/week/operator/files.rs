@@ -2,10 +2,9 @@
 //!
 //! Not here: the formats of files. Lines and answers stay in memory.
 
-use std::path::Path;
 use std::time::Duration;
 
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::unpaid;
 use payment::payout::file::export::Listed;
 use payment::payout::file::import::{Entry, LATE_REQUESTS_WITHIN};
@@ -16,13 +15,10 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 use ticket::digest::Digest;
 use ticket::money::Fen;
-use treasurer::payout::export::{OrderFile, bounds};
 use treasurer::payout::import::BankResults;
 use treasurer::payout::session::{PayoutSession, orders, users};
 use world::UnixMs;
-use world::disk::Disk;
 
-use super::launches::folder;
 use super::{Done, HOUR, Operator, Phase, REASON, skip_to};
 use crate::env::time;
 use crate::history::week::PaidBy;
@@ -50,39 +46,10 @@ fn entry(id: OrderId, state: OrderState, amount: Fen) -> Entry<OrderId> {
     }
 }
 
-struct ExportedLines<'a> {
-    lines: &'a mut Vec<Listed>,
-    disk: &'a dyn Disk,
-    path: &'a Path,
-}
-
-impl OrderFile for ExportedLines<'_> {
-    fn add(&mut self, order: &Listed) -> Result<()> {
-        self.lines.push(Listed { ..*order });
-        Ok(())
-    }
-
-    fn publish(self) -> Result<()> {
-        let ids: String = self.lines.iter().map(|line| line.id.to_string()).collect();
-        self.disk.publish(self.path, ids.as_bytes()).context(ErrorKind::Other, "writing the orders")
-    }
-}
-
 /// Returns the last order of a purse, if the bank has refused it and its money is still owed.
 fn refused_by_bank(purse: &Purse) -> Option<(OrderId, Fen)> {
     let order = purse.orders.last().filter(|order| order.by_file && order.state == OrderState::Refused)?;
     (purse.sums().owed >= order.amount).then(|| (purse.id().order(purse.next_number() - 1), order.amount))
-}
-
-/// Follows the advice to fetch a file that a killed export has left in the build directory. Nobody takes it to the
-/// bank, so the next file repeats its orders. Any other refusal is returned.
-async fn fetch_left_file(session: &PayoutSession<'_>, refusal: OpError, out: &Path) -> Result<()> {
-    let number = refusal.next().and_then(|next| match next.arguments.as_slice() {
-        [option, number, ..] if option == "--again" => number.parse().ok(),
-        _ => None,
-    });
-    let (file, _) = session.plan_export_again(number.ok_or(refusal)?, out).await?;
-    session.export_again(file, out).await
 }
 
 /// Lets time pass until no request of a payer can arrive any more.
@@ -109,37 +76,10 @@ impl Operator {
         .await
     }
 
-    pub(super) async fn export(&mut self, number: usize) -> Done {
-        let path = folder(number).join(format!("orders-{}", time::elapsed_ms()));
-        let bounds = bounds(self.cluster.payout.as_ref(), None, None)?;
-        let exported = self.in_session(number, async |session| {
-            let plan = match session.plan_export(bounds, &path).await {
-                Err(refusal) => {
-                    fetch_left_file(
-                        session,
-                        refusal,
-                        &path.with_file_name(format!("left-{}", time::elapsed_ms())),
-                    )
-                    .await?;
-                    session.plan_export(bounds, &path).await?
-                }
-                Ok(plan) => plan,
-            };
-            let mut lines = Vec::new();
-            let disk = &self.disk.mount();
-            let file = ExportedLines { lines: &mut lines, disk, path: plan.kept_path(disk)? };
-            session.export(&plan, file, || {}).await?;
-            Ok(lines)
-        });
-        let lines = exported.await?;
-        Ok(self.give_to_bank(number, &lines))
-    }
-
     /// Has the bank carry out the lines of a file, and keeps its answer.
     pub(super) fn give_to_bank(&mut self, number: usize, lines: &[Listed]) -> Option<String> {
-        let answer =
-            |line: &Listed| self.outside().pay_line(line).map(|state| entry(line.id, state, line.amount));
-        let entries: Vec<Entry<OrderId>> = lines.iter().filter_map(answer).collect();
+        let answer = |line: &Listed| entry(line.id, self.outside().pay_line(line), line.amount);
+        let entries: Vec<Entry<OrderId>> = lines.iter().map(answer).collect();
         if entries.is_empty() {
             return None;
         }
@@ -251,9 +191,11 @@ impl Operator {
         self.catch_up_unanswered(number).await?;
         self.import(number).await?;
         if mandate.terms().backend == Backend::File || self.chance.random_ratio(1, 2) {
+            self.book_unfiled_orders(number, |_| true).await?;
             self.export(number).await?;
             self.import(number).await?;
         }
+        self.book_unfiled_orders(number, |_| true).await?;
         self.lapse(number).await?;
         let Some(stuck) = self.unsettled(number).await?.pop() else { return Ok(()) };
         let message = format!("no command settles this purse: {}", serde_json::json!(stuck));
@@ -266,10 +208,14 @@ impl Operator {
         Ok(purses)
     }
 
-    /// Books as refused the orders of held users that no file has taken to the bank.
-    pub(super) async fn book_unfiled_orders(&self, number: usize) -> Result<()> {
+    /// Books as refused the orders of some purses that no file has taken to the bank.
+    pub(super) async fn book_unfiled_orders(
+        &self,
+        number: usize,
+        is_chosen: fn(&Purse) -> bool,
+    ) -> Result<()> {
         let purses = self.purses(number).await?;
-        let open = purses.iter().filter(|purse| purse.hold.is_some()).filter_map(Purse::open_order);
+        let open = purses.iter().filter(|purse| is_chosen(purse)).filter_map(Purse::open_order);
         let unfiled = open.filter(|(id, order)| order.by_file && !self.outside().filed.contains(id));
         let entries = unfiled.map(|(id, order)| entry(id, OrderState::Refused, order.amount)).collect();
         self.book(number, &BankAnswer { entries, is_correction: false }).await.map(drop)

@@ -20,6 +20,7 @@ use super::frontend::procedure;
 use super::{Done, Operator, Phase, not_yet};
 use crate::drill::Slots;
 use crate::env::time::{self, EPOCH_MS};
+use crate::event::deposits::Deposits;
 use crate::event::{Minted, write_tree};
 use crate::knobs::Knobs;
 use crate::week::outside::now;
@@ -138,7 +139,8 @@ impl Operator {
         write_tree(
             &self.disk,
             &path,
-            &Minted::mint_later(self.chance.random(), &knobs, time::elapsed_ms())?.build,
+            &Minted::mint_later(self.chance.random(), &knobs, &Deposits::default(), time::elapsed_ms())?
+                .build,
         );
         // Finance's builds have no seed. A launch never moves a seeded one, whose activation leaves no mark.
         let build = self.unseed(&path)?;

@@ -1,8 +1,9 @@
-//! An advised export. The bank sees only the files that reach the outbox, and pays only their new lines.
+//! An export. The bank sees only the files that reach the outbox, and pays all their lines.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
+use admin::advice::Next;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use futures_util::FutureExt;
 use payment::payout::file::export::Listed;
@@ -49,9 +50,25 @@ fn outbox(number: usize) -> PathBuf {
     folder(number).join("outbox")
 }
 
+/// Returns the number of the file that an advised export writes again.
+pub(super) fn again_of(next: &Next) -> Option<u32> {
+    next.arguments.windows(2).find(|pair| pair[0] == "--again")?[1].parse().ok()
+}
+
 impl Operator {
-    /// Runs `payout export --new`, or writes the file with the number `again`. Finance takes every file to the bank, also
-    /// that of a command which was killed afterwards.
+    /// Exports, and first fetches the file that a killed export has left, if the refusal names one.
+    pub(super) async fn export(&mut self, number: usize) -> Done {
+        let refusal = match self.export_as_advised(number, None).await {
+            Err(refusal) => refusal,
+            exported => return exported,
+        };
+        let left = refusal.next().and_then(again_of).ok_or(refusal)?;
+        let fetched = self.export_as_advised(number, Some(left)).await?;
+        Ok(self.export_as_advised(number, None).await?.or(fetched))
+    }
+
+    /// Runs `payout export`, with `--new` if it asks for that, or writes the file with the number `again`. Finance takes
+    /// every file to the bank, also that of a command which was killed afterwards.
     pub(super) async fn export_as_advised(&mut self, number: usize, again: Option<u32>) -> Done {
         self.disk.mount().create_dir_all(&outbox(number)).context(ErrorKind::Other, "making the outbox")?;
         let exported =
@@ -77,7 +94,8 @@ impl Operator {
         self.shared.state.happened("lost-files-fetched");
         match self.export_as_advised(number, Some(file.number)).boxed_local().await {
             Err(refusal) if matches!(refusal.reason(), Some(Reason::BankFileOutdated { .. })) => {
-                self.export(number).await
+                self.book_unfiled_orders(number, |_| true).await?;
+                self.export(number).boxed_local().await
             }
             fetched => fetched,
         }
@@ -97,7 +115,11 @@ impl Operator {
         if let Some(again) = again {
             return session.export_again(session.plan_export_again(again, &out).await?.0, &out).await;
         }
-        let plan = session.plan_new_export(bounds(session.settings(), None, None)?, &out).await?;
+        let bounds = bounds(session.settings(), None, None)?;
+        let mut plan = session.plan_export(bounds, &out).await?;
+        if plan.check_no_repeats().is_err() {
+            plan = session.plan_new_export(bounds, &out).await?;
+        }
         let is_disk_full = self.is_disk_full.load(Ordering::Relaxed);
         let file = LinesFile { lines: Vec::new(), disk, path: plan.kept_path(disk)?, is_disk_full };
         let exported =
@@ -105,11 +127,11 @@ impl Operator {
         exported.map(drop)
     }
 
-    /// Takes the files out of the outbox, and returns their new lines.
+    /// Takes the files out of the outbox, and returns their lines.
     fn empty_outbox(&self, number: usize) -> Result<Vec<Listed>> {
         let disk = self.disk.mount();
         let doing = "reading the outbox";
-        let mut new = Vec::new();
+        let mut all = Vec::new();
         for name in disk.list(&outbox(number)).context(ErrorKind::Other, doing)? {
             let path = outbox(number).join(name);
             if path.extension().is_some_and(|extension| extension == EXTENSION) {
@@ -122,10 +144,10 @@ impl Operator {
                     made_ms,
                     is_new,
                 };
-                new.extend(lines.into_iter().map(listed).filter(|line| line.is_new));
+                all.extend(lines.into_iter().map(listed));
             }
             disk.remove(&path).context(ErrorKind::Other, doing)?;
         }
-        Ok(new)
+        Ok(all)
     }
 }

@@ -22,8 +22,9 @@ use super::{Done, Operator, Phase, TREASURER, broken, not_yet, skip_to};
 use crate::env::backup::ROOT;
 use crate::env::disk::SimDisk;
 use crate::env::time;
-use crate::history::week::PaidBy;
 use crate::host::node::LooseDrive;
+use crate::week::steps::Step;
+use payment::payout::settings::Backend;
 
 /// Time in which restarted nodes would begin to issue.
 const ISSUES_WITHIN: Duration = Duration::from_secs(4);
@@ -102,10 +103,17 @@ impl Operator {
         }
     }
 
-    /// Copies the store, lets users win and be paid, and restores from the copy.
+    /// Copies the store, lets users win, pays them and the sponsors, and restores from the copy.
     pub(super) async fn restore_stale(&mut self, number: usize) -> Done {
         if self.events[number].phase != Phase::Open || self.next_visit(HALF_PERCENT).is_none() {
             return Ok(None);
+        }
+        let finished = self.finish_earlier_events().boxed_local().await?;
+        let is_by_file =
+            self.events[number].backend == Some(Backend::File) && self.is_paid_by_cluster(number);
+        if is_by_file {
+            let booked = self.import(number).await;
+            self.record(Step::Import, booked)?;
         }
         self.keep_snapshot().boxed_local().await?;
         self.await_logging(Choice::Oldest).await;
@@ -114,10 +122,34 @@ impl Operator {
         self.shared.store.disk.copy_tree(Path::new(ROOT), &copy.objects, Path::new(ROOT));
         self.win(HALF_PERCENT).boxed_local().await?;
         self.release(number, None).boxed_local().await?;
+        if is_by_file && self.events[number].answers.is_empty() {
+            let exported = self.export(number).boxed_local().await;
+            self.record(Step::Export, exported)?;
+            self.lost_file_of = (!self.events[number].answers.is_empty()).then_some(number);
+            self.events[number].answers.clear();
+        }
+        for earlier in finished {
+            self.transfer_refunds(earlier).boxed_local().await?;
+        }
         self.stale_events.insert(number);
         let restored = self.restore_from(Some(copy), Choice::Kept, Opens::AfterCatchUp).boxed_local().await?;
-        self.book_statement(number).boxed_local().await?;
+        match self.lost_file_of.take() {
+            Some(_) => self.check_by_statement(number).boxed_local().await?,
+            None => self.book_statement(number).boxed_local().await?,
+        }
         Ok(restored)
+    }
+
+    /// In a week with advice, tries to finish the closed events. Returns those that have their statements.
+    async fn finish_earlier_events(&mut self) -> Result<Vec<usize>> {
+        let mut earlier = self.before(Phase::Deleted);
+        earlier.retain(|number| self.outside().history.is_advised && *number != self.newest());
+        for number in &earlier {
+            self.resume(*number).await?;
+            self.finish_as_advised(*number).boxed_local().await?;
+        }
+        earlier.retain(|number| self.events[*number].archive.is_some());
+        Ok(earlier)
     }
 
     /// Follows the manual's advice for an event that was restored from a stale copy: only the wallet's statement names
@@ -125,7 +157,7 @@ impl Operator {
     pub(super) async fn book_statement(&mut self, number: usize) -> Result<()> {
         let tag = self.dir(number).manifest.build.tag();
         let mut payments = self.outside().history.payments.clone();
-        payments.retain(|paid| paid.by == PaidBy::Wallet && paid.id.purse.tag == tag);
+        payments.retain(|paid| self.is_stated(number, paid) && paid.id.purse.tag == tag);
         if !self.stale_events.contains(&number) || payments.is_empty() {
             return Ok(());
         }

@@ -41,7 +41,7 @@ use super::{Done, HOUR, Operator, Phase, REASON, broken, skip_to};
 use crate::env::backup::CACHE_DIR;
 use crate::env::disk::SimDisk;
 use crate::env::time;
-use crate::history::week::{PaidBy, SeenRestore};
+use crate::history::week::SeenRestore;
 use crate::host::node::DATA_DIR;
 use crate::week::outside::{Trouble, now};
 
@@ -405,6 +405,8 @@ impl Operator {
         let event = &mut self.events[number];
         let was_finished = event.finished_ms.is_some_and(|finished_ms| finished_ms < begun_ms);
         event.phase = event.phase.min(if was_finished { Phase::Finished } else { Phase::Closed });
+        event.archive = None;
+        self.seen(number).cash.has_ended = false;
     }
 
     /// Launches an event that no snapshot gets, lets users win, restores, and tries to launch its build again.
@@ -461,7 +463,7 @@ impl Operator {
         let mut stated = StatedPayments::new();
         let payments = self.outside().history.payments.clone();
         for paid in
-            payments.iter().filter(|paid| paid.by == PaidBy::Wallet && paid.id.purse.tag == build.tag())
+            payments.iter().filter(|paid| self.is_stated(number, paid) && paid.id.purse.tag == build.tag())
         {
             stated.entry(paid.payee).or_default().insert(paid.id.number, Fen::new(paid.fen));
         }

@@ -92,8 +92,10 @@ pub(super) fn fence(
     }
     if !armed(Mutant::RestoreNotBehind) {
         let holds = holds(txn, saved, now)?;
-        writes
-            .extend(marks(txn, &holds, saved, now)?.iter().map(|mark| put(unchecked::key(mark.build), mark)));
+        if !armed(Mutant::RestoreUnchecked) {
+            let marks = marks(txn, &holds, saved, now)?;
+            writes.extend(marks.iter().map(|mark| put(unchecked::key(mark.build), mark)));
+        }
         for mut held in holds.into_iter().filter(|held| !unchanged.contains(&held.build)) {
             held.paused = pauses.and_then(|pauses| pauses.get(&held.build)).cloned();
             writes.push(put(restored_key(held.build), &held));
