@@ -111,8 +111,10 @@ pub struct RestoreCheck {
     pub restored_ms: UnixMs,
     /// The end of the statements that they have read.
     pub until_ms: Option<UnixMs>,
-    /// The payments to winners in those statements; `None` if none was compared with the purses.
+    /// The payments to winners in those statements; `None` unless the paying account's was compared with the purses.
     pub stated: Option<Tally>,
+    /// The sum that they have found there as sent to the build's sponsors.
+    pub transferred: Option<Fen>,
     /// True if they go on without sufficient statements.
     pub accepts_loss: bool,
 }
@@ -381,7 +383,7 @@ mod tests {
         r#"{"format":1,"booked_ms":5,"taken_back":{"sponsor_id":7,"fen":50,"reference":"T-1"}}"#,
         r#"{"format":1,"booked_ms":6,"refund":{}}"#,
         r#"{"format":1,"booked_ms":7,"lapse":{"at_ms":7,"before":[[1,20]]}}"#,
-        r#"{"format":1,"booked_ms":8,"checked":{"restored_ms":2,"until_ms":8,"stated":{"count":1,"fen":5},"accepts_loss":false}}"#,
+        r#"{"format":1,"booked_ms":8,"checked":{"restored_ms":2,"until_ms":8,"stated":{"count":1,"fen":5},"transferred":0,"accepts_loss":false}}"#,
     ];
 
     fn book(samples: &[&str]) -> CashBook {

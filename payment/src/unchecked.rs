@@ -51,8 +51,10 @@ pub enum Shortcoming {
     TooEarly,
     /// The statement ends before the bank has paid all that.
     TooShort,
-    /// hongbao pays the winners, and no statement was compared with the purses.
+    /// hongbao pays the winners, and no statement of the paying account was compared with the purses.
     NoStatement,
+    /// Nobody has said what the statement shows as sent to sponsors.
+    NoTransfers,
 }
 
 impl Unchecked {
@@ -75,6 +77,7 @@ impl Unchecked {
             RestoreCheck { until_ms, .. } if *until_ms < Some(self.paid_by_ms()) => {
                 Err(Shortcoming::TooShort)
             }
+            RestoreCheck { transferred: None, .. } => Err(Shortcoming::NoTransfers),
             RestoreCheck { .. } => Ok(()),
         }
     }
@@ -148,6 +151,7 @@ mod tests {
             restored_ms: mark().restored_ms,
             until_ms: Some(paid_by),
             stated: Some(Tally::default()),
+            transferred: Some(Fen::ZERO),
             accepts_loss: false,
         };
         assert_eq!(mark().judge(&whole, true, paid_by), Ok(()));
@@ -156,6 +160,8 @@ mod tests {
             let short = RestoreCheck { until_ms, ..whole };
             assert_eq!(mark().judge(&short, true, paid_by), Err(Shortcoming::TooShort));
         }
+        let silent = RestoreCheck { transferred: None, ..whole };
+        assert_eq!(mark().judge(&silent, true, paid_by), Err(Shortcoming::NoTransfers));
         let by_word = RestoreCheck { stated: None, ..whole };
         assert_eq!(mark().judge(&by_word, true, paid_by), Err(Shortcoming::NoStatement));
         assert_eq!(mark().judge(&by_word, false, paid_by), Ok(()));

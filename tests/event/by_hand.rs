@@ -57,8 +57,8 @@ fn a_held_winner_is_listed_only_once_freed_and_money_that_stays_held_goes_back_t
     desk.types(FINISH).says(0, &["pay-by-hand-2.xlsx"]);
     assert!(!desk.file("closing/pay-by-hand-1.xlsx").exists());
     assert_eq!(desk.column("pay-by-hand-2.xlsx", "amount_fen"), [("2".to_owned(), freed.to_string())].into());
-    assert_eq!(desk.json(PAID)["entry"]["paid_by_hand"]["fen"], freed);
     assert_eq!(desk.json(PAID)["changed"], false);
+    assert_eq!(desk.json(&format!("{PAID} --list 2"))["entry"]["paid_by_hand"]["fen"], freed);
     let paid = honest + freed;
     desk.check_ledger(BUDGET_FEN - paid, BUDGET_FEN - paid - bot);
     let month = &local_time(SystemClock::default().now(), "Asia/Shanghai")[..7];

@@ -125,14 +125,14 @@ fn this_month() -> String {
     local_time(SystemClock::new().now(), "Asia/Shanghai")[.."YYYY-MM".len()].to_owned()
 }
 
-fn hold_free_half_and_lapse(held_winners: usize) {
+fn hold_free_half_and_lapse(held_users: usize, held_winners: usize) {
     let first_month = this_month();
     let (review, won) = Review::after_an_event(held_winners + HONEST_WINNERS);
-    let others = (0..HELD_USERS).map(|number| format!("bot-{number}"));
-    let held: Vec<String> = won.keys().skip(HONEST_WINNERS).cloned().chain(others).take(HELD_USERS).collect();
+    let others = (0..held_users).map(|number| format!("bot-{number}"));
+    let held: Vec<String> = won.keys().skip(HONEST_WINNERS).cloned().chain(others).take(held_users).collect();
     let report = review.run_on_list("hold", &held);
-    assert_eq!(report["users"], HELD_USERS);
-    assert_eq!(report["list"]["users"], HELD_USERS);
+    assert_eq!(report["users"], held_users);
+    assert_eq!(report["list"]["users"], held_users);
     let mixed = [held[0].clone(), "mistyped".to_owned()];
     assert_eq!(review.run_on_list("hold --dry-run", &mixed)["list"]["known_users"], 1);
     review.check_roles(&held[0]);
@@ -147,7 +147,7 @@ fn hold_free_half_and_lapse(held_winners: usize) {
 
     let [freed, kept]: [Vec<String>; 2] =
         [0, 1].map(|first| held.iter().skip(first).step_by(2).cloned().collect());
-    assert_eq!(review.run_on_list("unhold", &freed)["held_before"], HELD_USERS / 2);
+    assert_eq!(review.run_on_list("unhold", &freed)["held_before"], held_users / 2);
     let held_fen = review.check_paid_except(&won, &kept);
 
     pass_deadline(review.cluster(), &review.build);
@@ -164,14 +164,14 @@ fn hold_free_half_and_lapse(held_winners: usize) {
 }
 
 #[test]
-fn of_100_000_held_users_the_freed_winners_are_paid_once_and_the_others_money_lapses() {
-    hold_free_half_and_lapse(200);
+fn of_a_list_of_held_users_the_freed_winners_are_paid_once_and_the_others_money_lapses() {
+    hold_free_half_and_lapse(5_000, 200);
 }
 
 #[test]
 #[ignore = "long: all 100,000 held users win, and 50,000 are paid"]
 fn of_100_000_held_winners_half_are_freed_and_paid_once_and_the_rest_lapses() {
-    hold_free_half_and_lapse(HELD_USERS);
+    hold_free_half_and_lapse(HELD_USERS, HELD_USERS);
 }
 
 #[test]

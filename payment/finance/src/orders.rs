@@ -7,7 +7,6 @@ use std::path::Path;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use payment::payout::file::export::Listed;
-use sheet::number::is_digits;
 use sheet::table::{Cell, Column, FileKind, Layout, TableFile};
 use world::text::Language;
 
@@ -113,7 +112,7 @@ impl OrderTable {
             Content::Date => Cell::Own(&date),
             Content::Listed => Cell::Own(if order.is_new { "new" } else { "repeat" }),
             Content::Number => Cell::Number(self.lines),
-            Content::Name => Cell::Text(&payee.name),
+            Content::Name => for_bank(&payee.name),
             Content::Account => for_bank(&payee.account),
             Content::Bank => for_bank(&payee.bank),
             Content::List(_) => for_bank(others.next().map_or("", String::as_str)),
@@ -128,9 +127,9 @@ impl OrderTable {
     }
 }
 
-/// Returns a cell whose digits get no apostrophe, which a bank would take for a part of the account.
+/// Returns a cell that gets an apostrophe only if it may be a formula. A bank would take that for a part of the account.
 fn for_bank(text: &str) -> Cell<'_> {
-    if text.is_empty() || is_digits(text) { Cell::Own(text) } else { Cell::Text(text) }
+    if text.chars().next().is_none_or(char::is_alphanumeric) { Cell::Own(text) } else { Cell::Text(text) }
 }
 
 fn width(content: &Content) -> u8 {
@@ -159,7 +158,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("orders.csv");
         let profile = profile(BANK);
-        let list = "user,name,account,联行号\nada,=1+1,6200000000000000019,001";
+        let list = "user,name,account,联行号\nada,=1+1,6200000000000000019,A001";
         let payees = Payees::parse("staff.csv", list.into(), &profile).expect("a list");
         let template = Template::new(&profile, Some(payees), true).expect("a template");
         let mut table =
@@ -172,7 +171,7 @@ mod tests {
         table.publish().expect("published");
         let line = csv::Reader::from_path(&path).expect("a file").into_records().next().expect("a line");
         let short = order(0).short();
-        let expected = vec!["1", "6200000000000000019", "'=1+1", "001", "1.50", "1970-01-02", "01", &short];
+        let expected = vec!["1", "6200000000000000019", "'=1+1", "A001", "1.50", "1970-01-02", "01", &short];
         assert_eq!(line.expect("as many cells as columns"), expected);
     }
 

@@ -55,7 +55,8 @@ impl SponsorAccount {
         if self.has(change) {
             let is_reversed = matches!(change, Change::Transferred { .. })
                 && self.standing_transfer(reference) != Some(*fen);
-            return if is_reversed { Err(Refusal::Reversed) } else { Ok(false) };
+            let refusal = self.standing_transfer(reference).map_or(Refusal::Reversed, Refusal::ReferenceUsed);
+            return if is_reversed { Err(refusal) } else { Ok(false) };
         }
         match change {
             Change::Reversed { .. } => match self.standing_transfer(reference) {
@@ -67,7 +68,7 @@ impl SponsorAccount {
             Change::Confirmed { .. } if !self.is_settled() => Err(Refusal::NotSettled),
             Change::Confirmed { .. } if *fen != self.balance() => Err(Refusal::OtherBalance(self.balance())),
             Change::Confirmed { .. } => Ok(true),
-            Change::Transferred { .. } => self.check_leaving(*fen, self.standing_transfer(reference)),
+            Change::Transferred { .. } => self.check_leaving(*fen, self.lookalike_transfer(reference)),
             _ => self.check_leaving(*fen, self.taken_back_as(reference)),
         }
     }
@@ -100,6 +101,17 @@ impl SponsorAccount {
             Change::Reversed { reference, .. } if reference == wanted => Some(None),
             _ => None,
         })?
+    }
+
+    /// Returns the sum of a standing transfer whose reference differs from this one at most in case and punctuation.
+    fn lookalike_transfer(&self, wanted: &str) -> Option<Fen> {
+        let bare = |text: &str| text.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "");
+        self.changes().find_map(|change| match change {
+            Change::Transferred { reference, .. } if bare(reference) == bare(wanted) => {
+                self.standing_transfer(reference)
+            }
+            _ => None,
+        })
     }
 
     fn taken_back_as(&self, wanted: &str) -> Option<Fen> {

@@ -188,8 +188,14 @@ fn a_reversed_transfer_is_due_again_and_repeating_its_command_books_nothing() {
     assert_eq!(book.book(1, transfer(94)), Ok(true));
     assert_eq!(book.book(1, transfer(92)), Err(Refusal::ReferenceUsed(fen(94))));
     assert_eq!(book.book(1, reversal(94)), Ok(true));
+    assert_eq!(book.book(1, transfer(94)), Err(Refusal::Reversed));
     assert_eq!(book.book(1, transfer(92)), Ok(true));
-    assert_eq!([book.book(1, transfer(94)), book.book(1, reversal(94))], [Err(Refusal::Reversed), Ok(false)]);
+    assert_eq!(
+        [book.book(1, transfer(94)), book.book(1, reversal(94))],
+        [Err(Refusal::ReferenceUsed(fen(92))), Ok(false)]
+    );
+    let retyped = Change::Transferred { fen: fen(2), reference: "t-".to_owned() };
+    assert_eq!(book.book(1, retyped), Err(Refusal::ReferenceUsed(fen(92))));
     assert_eq!(book.balances(), [2]);
 }
 

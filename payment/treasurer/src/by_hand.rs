@@ -102,14 +102,16 @@ impl Treasurer {
         Ok(())
     }
 
-    /// Returns the entry for the first list whose payment the cluster's book lacks, or else for the last.
-    pub(crate) async fn plan_paid_by_hand(&self, in_cluster: &CashBook) -> Result<Fact> {
+    /// Returns the entry which says that a list is paid.
+    pub(crate) async fn plan_paid_by_hand(&self, number: u32) -> Result<Fact> {
         let credited = self.credited_for_hand().await?;
         let book = self.cash_book().await?;
-        let unbooked = book.hand_lists().find(|list| in_cluster.hand_payment(list.number).is_none());
-        if let Some(list) = unbooked.or(book.hand_lists().next_back()) {
-            return Ok(Fact::paid_list(list.number, list.payees.fen));
+        if let Some(list) = book.hand_lists().find(|list| list.number == number) {
+            return Ok(Fact::paid_list(number, list.payees.fen));
         }
+        let lists = book.hand_lists().count();
+        ErrorKind::NotFound
+            .unless(number == FIRST_LIST, || format!("there is no list {number}; the event has {lists}"))?;
         let held = if book.paid_by_hand().is_some() { 0 } else { self.next_list(&book).await?.held.len() };
         if held > 0 {
             return Err(self.needs_list(format!("{held} winners are held, so not all can have been paid")));
@@ -137,7 +139,7 @@ impl Treasurer {
         let list = book.holding_list().context(ErrorKind::NotFound, nothing)?;
         if book.open_hand_list().is_some() {
             let message = format!(
-                "first pay list {}, and book that with `hongbao payout by-hand --build DIR`",
+                "first pay list {0}, and book that with `hongbao payout by-hand --list {0} --build DIR`",
                 list.number
             );
             return Err(

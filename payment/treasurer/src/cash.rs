@@ -38,7 +38,9 @@ struct StoredBook {
 pub enum Booking {
     /// The event is to be paid as the cluster pays now.
     Reroute,
-    PaidByHand,
+    PaidByHand {
+        list: u32,
+    },
     /// The money that the lists for paying by hand still hold goes back to the sponsors.
     HandLapse,
     OfSponsor {
@@ -129,8 +131,8 @@ impl Treasurer {
             return self.plan_reroute(connected, &in_cluster, &self.cash_book().await?).await;
         }
         let fact = match booking {
-            Booking::HandLapse => self.plan_hand_lapse(connected).await?,
-            _ => self.plan_paid_by_hand(&in_cluster).await?,
+            Booking::PaidByHand { list } => self.plan_paid_by_hand(*list).await?,
+            _ => self.plan_hand_lapse(connected).await?,
         };
         Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact, revises_terms: false })
     }

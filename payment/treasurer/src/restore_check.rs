@@ -10,6 +10,7 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::money::{payout, restored, store_error};
 use admin::text::local_time;
+use payment::balance;
 use payment::cash::{Fact, RestoreCheck};
 use payment::payout::id::OrderId;
 use payment::unchecked;
@@ -23,6 +24,10 @@ use crate::release::Treasurer;
 pub struct Evidence {
     /// The build's orders that the statements show as paid; `None` without statements.
     pub paid: Option<BTreeMap<OrderId, Fen>>,
+    /// False if those are only a bank's results, of which some may be missing.
+    pub has_account: bool,
+    /// The sum of the build's refunds that the bank has sent.
+    pub transferred: Option<Fen>,
     /// The time from which the statements are complete, if that is known.
     pub from_ms: Option<UnixMs>,
     pub until_ms: Option<UnixMs>,
@@ -41,17 +46,21 @@ impl Treasurer {
         let build = self.build().manifest.build;
         let never = format!("event {} was not restored, so nothing is to be checked", self.build().title());
         let mark = unchecked::last(kv, build).await?.context(ErrorKind::NotFound, never)?;
-        let &Evidence { from_ms, until_ms, accepts_loss, .. } = evidence;
+        let &Evidence { from_ms, until_ms, transferred, accepts_loss, .. } = evidence;
         let total = |paid: &BTreeMap<OrderId, Fen>| {
             paid.values().fold(Tally::default(), |sum, fen| sum.plus(Tally::one(*fen)))
         };
-        let stated = evidence.paid.as_ref().map(total);
-        let check = RestoreCheck { restored_ms: mark.restored_ms, until_ms, stated, accepts_loss };
+        let stated = evidence.paid.as_ref().filter(|_| evidence.has_account).map(total);
+        let check =
+            RestoreCheck { restored_ms: mark.restored_ms, until_ms, stated, transferred, accepts_loss };
         if unchecked::read(kv, build).await?.is_none() {
             return Ok((Fact::Checked(check), false));
         }
         if let Some(paid) = &evidence.paid {
             self.check_booked(paid).await?;
+        }
+        if let Some(sent) = transferred {
+            self.check_transferred(sent).await?;
         }
         restored::judge_check(kv, &mark, &check, payout::report(connected).await?.now_ms).await?;
         if let Some(from_ms) = from_ms.filter(|from_ms| mark.since_ms < *from_ms && !accepts_loss) {
@@ -67,6 +76,17 @@ impl Treasurer {
         Ok((Fact::Checked(check), true))
     }
 
+    async fn check_transferred(&self, sent: Fen) -> Result<()> {
+        let booked =
+            balance::total(self.accounts().await?.values().map(|account| account.returns().transferred_fen));
+        ErrorKind::Refused.unless(booked == sent, || {
+            format!(
+                "the bank has sent the sponsors {sent} yuan, and the books have {booked} yuan: compare with `hongbao refund \
+                 show --build DIR`, and book each missing transfer with `hongbao refund transferred`"
+            )
+        })
+    }
+
     async fn check_booked(&self, paid: &BTreeMap<OrderId, Fen>) -> Result<()> {
         let unbooked = unchecked::unbooked(&*self.money().sources().kv, paid).await.map_err(store_error)?;
         let Tally { count, fen } = unbooked;
@@ -80,9 +100,10 @@ impl Treasurer {
             }
         };
         let message = format!(
-            "the books lack {count} of the statement's payments, with {fen} yuan, and would pay that money again. Book a \
-             bank's results with `hongbao payout import FILE --build DIR`, and other statements with `hongbao money \
-             catch-up --build DIR --statement FILE`. Then repeat this command.{release}"
+            "the books lack {count} of the statement's payments, with {fen} yuan, and would pay that money again.{release}\n\
+             For a bank, run `hongbao payout pause`, and book its results, the oldest first, with `hongbao payout import \
+             FILE --build DIR`. A statement that names its payees can be booked with `hongbao money catch-up --build DIR \
+             --statement FILE`. Then repeat this command."
         );
         Err(OpError::new(ErrorKind::Refused, message).because(Reason::PaymentsUnbooked { count, fen }))
     }

@@ -24,6 +24,17 @@ fn later(company: &Company, line: &str) -> Ran {
     })
 }
 
+/// Writes the bank's statement of the account, which has paid the exported order.
+fn write_account_statement(company: &Company, fen: u64) {
+    let orders = fs::read_to_string(company.file("desk/orders.csv")).expect("an export");
+    let id = orders
+        .lines()
+        .nth(1)
+        .and_then(|line| line.split(',').find(|cell| cell.contains("hb")))
+        .expect("an order");
+    fs::write(company.file("desk/account.csv"), format!("order_id,fen\n{id},{fen}\n")).expect("written");
+}
+
 #[test]
 #[ignore = "long: two clusters in turn"]
 fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once() {
@@ -32,7 +43,7 @@ fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once(
     let paid_fen = company.win("mei");
     company.release("build");
     company.save_snapshot();
-    company.end_treasury("-TERM");
+    company.end_treasury("TERM");
     copy(&company.file("store"), &company.file("copy"));
     company.pay_by_bank("build", "mei");
     let refunded_fen = company.json(FINISH)["totals"]["refunded_fen"].as_u64().expect("fen");
@@ -49,9 +60,15 @@ fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once(
     company.insists("refund run --build BUILD --yes -o json").fails(REFUSED, "unchecked");
     let with_results = format!("{CHECK} --statement result.csv");
     company.insists(&with_results).fails(REFUSED, "payments_unbooked");
+    company.insists("payout pause --build BUILD --yes").expect(0);
     company.insists("payout import result.csv --build BUILD --yes").expect(0);
+    company.insists(RESUME_PAYOUTS).expect(0);
+    write_account_statement(&company, paid_fen);
+    let with_account = format!("{CHECK} --statement account.csv");
+    let whole = format!("{with_account} --transferred 1000");
+    company.insists(&whole).says(REFUSED, &["the books have 0.00 yuan"]);
     company.insists(TRANSFER).expect(0);
-    company.insists(&with_results).fails(REFUSED, "unchecked").says(REFUSED, &["may still be paying"]);
+    company.insists(&whole).fails(REFUSED, "unchecked").says(REFUSED, &["may still be paying"]);
     company
         .insists(&format!("{FINISH} --accept incomplete --reason restored -o json"))
         .fails(REFUSED, "unchecked");
@@ -60,9 +77,10 @@ fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once(
     later(&company, "dev up").expect(0);
     let until =
         format!("--statement-until {}", rfc3339(SystemClock::default().now().plus(Duration::from_hours(90))));
-    later(&company, &format!("{CHECK} {until}")).says(REFUSED, &["add --statement"]);
-    later(&company, &with_results).says(REFUSED, &["have to reach"]);
-    later(&company, &format!("{with_results} {until}")).expect(0);
+    later(&company, &format!("{with_results} {until}")).says(REFUSED, &["results are not enough"]);
+    later(&company, &whole).says(REFUSED, &["have to reach"]);
+    later(&company, &format!("{with_account} {until}")).says(REFUSED, &["--transferred"]);
+    later(&company, &format!("{whole} {until}")).expect(0);
     assert_eq!(later(&company, EXPORT).expect(0).json()["listed"]["count"], 0);
     later(&company, &format!("{FINISH} --accept incomplete --reason restored")).expect(0);
     let shown = later(&company, "refund show --build BUILD -o json").expect(0).json();

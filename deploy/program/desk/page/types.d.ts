@@ -125,7 +125,7 @@ export interface Standing {
   wait: Wait | null;
   /** The first users on hold. */
   held?: string[];
-  remains: { unreleased_fen: number; to_pay_by_hand_fen: number; held_by_hand_fen: number; to_transfer_fen: number; is_unchecked: boolean };
+  remains: { unreleased_fen: number; to_pay_by_hand_fen: number; open_list: number | null; held_by_hand_fen: number; to_transfer_fen: number; is_unchecked: boolean };
   payouts: { backend: string; is_paused: boolean; deadline_ms: number } | null;
   files: Download[];
   is_writing: boolean;

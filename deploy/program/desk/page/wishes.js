@@ -9,7 +9,7 @@ import { say, yuan } from '../../monitor/src/console/words.js';
 import { change } from '../../office/page/api.js';
 import { REASON_CHARS_MAX, button, callout, field, form, reasonField, sayCode } from '../../office/page/parts.js';
 import { go, place } from '../../office/page/place.js';
-import { loadBuild, shownBuild, stepsOf } from './books.js';
+import { loadBuild, shownBuild, shownEvent, stepsOf } from './books.js';
 import { cutSlots } from './terms.js';
 import { checkSizes, filesIn, newDraft, propose, upload } from './uploads.js';
 
@@ -79,6 +79,7 @@ function wishOf({ kind, build, refund }, fields) {
   if (kind === 'export') return { kind, build, as_csv: fields.has('as_csv') };
   if (kind === 'export_again') return { kind, build, number: Number(text('number')) };
   if (kind === 'import') return { kind, build, corrects: fields.has('corrects') };
+  if (kind === 'paid_by_hand') return { kind, build, list: shownEvent()?.standing.remains.open_list };
   return { kind, build };
 }
 

@@ -177,7 +177,7 @@ fn action_of(Dossier { wish, sketch, preview, .. }: &Dossier, follows: bool) -> 
         }
         Wish::Lapse { build } => Action::Lapse { build, purses: some("due", "no money can lapse")? },
         Wish::ResumePayouts { build } => Action::ResumePayouts { build },
-        Wish::Transferred { build, .. } | Wish::TakeBack { build, .. } | Wish::PaidByHand { build } => {
+        Wish::Transferred { build, .. } | Wish::TakeBack { build, .. } | Wish::PaidByHand { build, .. } => {
             match field(preview, "entry")? {
                 Fact::Transferred(part) => Action::Transferred { build, part },
                 Fact::TakenBack(part) => Action::TakeBack { build, part },

@@ -35,7 +35,7 @@ pub(crate) enum Wish {
     ResumePayouts { build: BuildId },
     Transferred { build: BuildId, entry: Entry },
     TakeBack { build: BuildId, entry: Entry },
-    PaidByHand { build: BuildId },
+    PaidByHand { build: BuildId, list: Option<u32> },
 }
 
 /// The paths that a command works with.
@@ -68,7 +68,7 @@ impl Wish {
             | Wish::ResumePayouts { build }
             | Wish::Transferred { build, .. }
             | Wish::TakeBack { build, .. }
-            | Wish::PaidByHand { build } => Some(*build),
+            | Wish::PaidByHand { build, .. } => Some(*build),
         }
     }
 
@@ -108,7 +108,9 @@ impl Wish {
             Wish::ResumePayouts { .. } => Words::of("payout resume"),
             Wish::Transferred { entry, .. } => with_entry(Words::of("refund transferred"), entry),
             Wish::TakeBack { entry, .. } => with_entry(Words::of("refund take-back"), entry),
-            Wish::PaidByHand { .. } => Words::of("payout by-hand"),
+            Wish::PaidByHand { list, .. } => {
+                Words::of("payout by-hand").optional("list", list.map(|number| number.to_string()))
+            }
         };
         words.option("build", places.build)
     }

@@ -109,6 +109,11 @@ impl Statement {
         self.build
     }
 
+    /// Returns true if one of its files is the statement of an account.
+    pub fn has_account(&self) -> bool {
+        self.periods.iter().any(|(source, _)| *source == Source::Account)
+    }
+
     /// Returns the earliest beginning and the latest end that any of its files is known to have.
     pub fn reach(&self) -> (Option<UnixMs>, Option<UnixMs>) {
         let files = || self.figures.files.iter();

@@ -21,6 +21,8 @@ pub struct Remains {
     pub unreleased: Fen,
     /// Money that finance has to pay to winners, or has not booked yet.
     pub to_pay_by_hand: Fen,
+    /// The number of the list that has that money.
+    pub open_list: Option<u32>,
     /// Money of held winners that no list has, and the time from which it can lapse.
     pub held_by_hand: Option<(Fen, UnixMs)>,
     /// Money that finance has to transfer to sponsors, or has not booked yet.

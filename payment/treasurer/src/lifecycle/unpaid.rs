@@ -89,6 +89,7 @@ pub async fn remains(
         None if matches!(book.way(), Some(Way::Through(_))) => remains.unreleased = event.funds.credited_fen,
         None => {
             remains.to_pay_by_hand = book.to_pay_by_hand(event.funds.credited_fen);
+            remains.open_list = book.open_hand_list().map(|list| list.number);
             let held = book.holding_list().map(|list| total(&list.held_fen));
             remains.held_by_hand = held.zip(by_hand::deadline(&book));
         }

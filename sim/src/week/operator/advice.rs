@@ -10,6 +10,7 @@ use admin::advice::{Command, Next};
 use admin::api::history::EventDetails;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use futures_util::FutureExt;
+use payment::cash::by_hand::FIRST_LIST;
 use payment::payout::settings::DAY;
 use rand::RngExt;
 use treasurer::archive;
@@ -144,7 +145,11 @@ impl Operator {
     async fn run_advised(&mut self, number: usize, next: &Next, remains: Remains) -> Result<Then> {
         match next.command {
             Command::EventFinish => return self.finish_as_advised(number).boxed_local().await,
-            Command::PayoutStatus | Command::Status => return Ok(tomorrow()),
+            Command::Status => return Ok(tomorrow()),
+            Command::PayoutStatus => {
+                self.book_statement(number).boxed_local().await?;
+                return Ok(tomorrow());
+            }
             Command::PayoutExport => {
                 self.export_as_advised(number, again_of(next)).boxed_local().await?;
                 return Ok(tomorrow());
@@ -166,7 +171,8 @@ impl Operator {
             Command::RefundShow => {
                 if !remains.to_pay_by_hand.is_zero() || remains.held_by_hand.is_some() {
                     self.pay_by_hand(number).await?;
-                    self.book_cash(number, &Booking::PaidByHand).await?;
+                    let list = self.seen(number).cash.paid_lists.last().copied().unwrap_or(FIRST_LIST);
+                    self.book_cash(number, &Booking::PaidByHand { list }).await?;
                 }
                 self.transfer_refunds(number).boxed_local().await?;
             }
@@ -190,7 +196,6 @@ impl Operator {
 
     pub(super) async fn finish_as_advised(&mut self, number: usize) -> Result<Then> {
         self.events[number].phase = Phase::Closed;
-        self.book_statement(number).boxed_local().await?;
         let treasurer = self.treasurer(self.dir(number))?;
         let options = FinishOptions {
             grace_ms: None,

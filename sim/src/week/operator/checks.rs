@@ -64,7 +64,16 @@ impl Operator {
         let mut payments = self.outside().history.payments.clone();
         payments.retain(|paid| self.is_stated(number, paid) && paid.id.purse.tag == mark.build.tag());
         let paid = Some(payments.iter().map(|paid| (paid.id, Fen::new(paid.fen))).collect());
-        let check = Booking::Check(Evidence { paid, until_ms: Some(now()), ..Evidence::default() });
+        let transferred =
+            Some(Fen::new(self.seen(number).cash.transfers.iter().map(|transfer| transfer.fen).sum()));
+        let until_ms = Some(now());
+        let check = Booking::Check(Evidence {
+            paid,
+            has_account: true,
+            transferred,
+            until_ms,
+            ..Evidence::default()
+        });
         for is_booked in [false, true] {
             match self.book_cash(number, &check).await {
                 Err(refusal) if matches!(refusal.reason(), Some(Reason::PaymentsUnbooked { .. })) => {}

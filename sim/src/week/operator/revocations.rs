@@ -17,7 +17,7 @@ use ticket::id::BuildId;
 use ticket::money::Fen;
 
 use super::users::HALF_PERCENT;
-use super::{Done, Operator, REASON, broken, not_yet};
+use super::{Done, Operator, Phase, REASON, broken, not_yet};
 use crate::env::disk::SimDisk;
 use crate::week::outside::now;
 
@@ -34,6 +34,9 @@ async fn readable(store: &Store, build: BuildId) -> Result<Fen> {
 impl Operator {
     /// Revokes a certificate, and lets users win and be released. Fails if the laptop can read that.
     pub(super) async fn revoke(&mut self, number: usize) -> Done {
+        if self.events[number].phase == Phase::Deleted {
+            return Ok(None);
+        }
         let laptop = SimDisk::new();
         self.command(async |_| self.shared.store.open(&laptop, &self.cluster).salts().await).await?;
         let revocation = Revocation {

@@ -107,7 +107,7 @@ pub fn refused(refusal: Refusal, Holder { label, .. }: &Holder, build: BuildId) 
         Refusal::ReferenceUsed(fen) => error(
             ErrorKind::Conflict,
             format!(
-                "that reference is booked with {fen} yuan: give a further sum another --reference. If that \
+                "that reference, or one much like it, is booked with {fen} yuan: give a further sum another --reference. If that \
                  entry is a wrong transfer, first run `hongbao refund reverse`"
             ),
         )

@@ -208,7 +208,7 @@ impl DeleteRequest {
         if !self.accept.contains(UNRELEASED) {
             let fix = match mandate {
                 None if CashBook::read(kv, build).await?.holding_list().is_some() => {
-                    "Book each paid list with `hongbao payout by-hand`, and return the money of held winners to the \
+                    "Book each paid list with `hongbao payout by-hand`, naming it by --list, and return the money of held winners to the \
                      sponsors with `hongbao payout lapse`."
                 }
                 None => {

@@ -88,9 +88,13 @@ pub async fn judge_check(kv: &dyn Kv, mark: &Unchecked, check: &RestoreCheck, no
             )
         }
         Shortcoming::NoStatement => format!(
-            "hongbao pays this event's winners: add --statement with the back end's statement or the bank's results, \
-             from {since} to {paid_by}"
+            "hongbao pays this event's winners: add --statement with the paying account's statement from {since} to \
+             {paid_by}. A bank's results are not enough, because they do not show whether one is missing"
         ),
+        Shortcoming::NoTransfers => {
+            "add up all refunds of this event that the bank has sent to sponsors, and give that sum as --transferred, also if it is 0"
+                .to_owned()
+        }
     };
     let message = format!(
         "{what}.\nIf finance knows that the books lack no file and no transfer, add --accept-loss and your reason as \

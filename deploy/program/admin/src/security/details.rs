@@ -325,6 +325,8 @@ pub enum FigureName {
     FromBalances,
     /// The end of the statements with which a restored build was compared.
     StatedUntil,
+    /// The refunds that those statements show as sent to sponsors.
+    Transferred,
     /// A figure of a later version.
     #[default]
     #[serde(other)]

@@ -55,6 +55,7 @@ pub(super) async fn standing(visit: Visit, Segments(build): Segments<BuildId>) -
         "remains": {
             "unreleased_fen": remains.unreleased,
             "to_pay_by_hand_fen": remains.to_pay_by_hand,
+            "open_list": remains.open_list,
             "held_by_hand_fen": remains.held_by_hand.map(|(fen, _)| fen).unwrap_or_default(),
             "to_transfer_fen": remains.to_transfer,
             "is_unchecked": remains.unchecked.is_some(),

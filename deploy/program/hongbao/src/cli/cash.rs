@@ -19,6 +19,7 @@ use serde_json::json;
 use shell::options::Why;
 use shell::output::{Format, print};
 use shell::place::Place;
+use ticket::money::Fen;
 use treasurer::balances::SponsorBooking;
 use treasurer::cash::{Booking, BookingPlan};
 use treasurer::release::Treasurer;
@@ -68,7 +69,7 @@ impl SponsorArgs {
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// Statements of the back end, or results of the bank, since the restored snapshot
+    /// Statements of the account that pays the winners, since the restored snapshot
     #[arg(long, value_name = "FILE", num_args = 1..)]
     statement: Vec<PathBuf>,
     /// Time from which the statements list every payment [default: the beginning of their first day]
@@ -80,6 +81,9 @@ pub struct CheckArgs {
     /// TOML file that maps a bank's columns, words and signs in the statements
     #[arg(long, value_name = "FILE", requires = "statement")]
     profile: Option<PathBuf>,
+    /// Sum of all refunds of this event that the bank has sent to sponsors, by its statement
+    #[arg(long, value_name = "YUAN", value_parser = Fen::parse_yuan)]
+    transferred: Option<Fen>,
     /// Go on without statements that reach far enough. What the books lack is then paid again
     #[arg(long, requires = "reason")]
     accept_loss: bool,
@@ -89,8 +93,15 @@ pub struct CheckArgs {
 
 impl CheckArgs {
     pub(super) async fn run(self, format: Format) -> Result<()> {
-        let CheckArgs { statement: files, statement_from, statement_until, profile, accept_loss, booking } =
-            self;
+        let CheckArgs {
+            statement: files,
+            statement_from,
+            statement_until,
+            profile,
+            transferred,
+            accept_loss,
+            booking,
+        } = self;
         let check = async |treasurer: &Treasurer| {
             let build = treasurer.build();
             let now = treasurer.money().sources().clock.now();
@@ -99,9 +110,12 @@ impl CheckArgs {
             let statement =
                 read_files(Statement::new(build.manifest.build), &files, period, profile.as_deref(), build)?;
             let (from_ms, until_ms) = statement.reach();
+            let has_account = statement.has_account();
             let paid = (!files.is_empty()).then(|| statement.paid_orders());
             Ok(Booking::Check(Evidence {
                 paid,
+                has_account,
+                transferred,
                 from_ms,
                 until_ms: until.or(until_ms),
                 accepts_loss: accept_loss,

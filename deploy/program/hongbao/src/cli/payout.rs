@@ -9,6 +9,7 @@ mod terms;
 use admin::error::Result;
 use admin::money::holds::HoldStep;
 use clap::Subcommand;
+use payment::cash::by_hand::FIRST_LIST;
 use payment::payout::log::Reach;
 use shell::output::Format;
 use treasurer::cash::Booking;
@@ -42,7 +43,13 @@ pub(super) enum PayoutCommand {
     #[command(flatten)]
     Terms(terms::TermsCommand),
     /// Book that finance has paid an event's list of winners itself, so that hongbao never pays them
-    ByHand(BookingArgs),
+    ByHand {
+        /// Number of the list that finance has paid
+        #[arg(long, value_name = "NUMBER", default_value_t = FIRST_LIST)]
+        list: u32,
+        #[command(flatten)]
+        args: BookingArgs,
+    },
     /// Pay an event the way that the cluster pays now, instead of the way that it was launched with
     ///
     /// Once a wallet or a provider has had the event, the rest goes by file. It is refused while a bank has open
@@ -66,7 +73,9 @@ pub(super) async fn run(command: PayoutCommand, format: Format) -> Result<()> {
         PayoutCommand::Unhold(args) => Box::pin(hold::run(args, HoldStep::Lift, format)).await,
         PayoutCommand::File(command) => Box::pin(file::run(command, format)).await,
         PayoutCommand::Terms(command) => Box::pin(terms::run(command, format)).await,
-        PayoutCommand::ByHand(args) => Box::pin(args.run(async |_| Ok(Booking::PaidByHand), format)).await,
+        PayoutCommand::ByHand { list, args } => {
+            Box::pin(args.run(async |_| Ok(Booking::PaidByHand { list }), format)).await
+        }
         PayoutCommand::Reroute(args) => Box::pin(args.run(async |_| Ok(Booking::Reroute), format)).await,
         PayoutCommand::Check(check) => Box::pin(check::run(check, format)).await,
     }

@@ -111,6 +111,7 @@ async fn judge_check(
     );
     sentence.extend(check.until_ms.map(|at| format!(", by statements until {}", rfc3339(at))));
     sentence.extend(check.stated.map(|it| format!(", which show {} payments of {} yuan", it.count, it.fen)));
+    sentence.extend(check.transferred.map(|fen| format!(", with {fen} yuan sent to sponsors")));
     sentence.extend(check.accepts_loss.then_some(", or else pay them again"));
     Ok(Some(Booking { sentence, absent: Vec::new() }))
 }

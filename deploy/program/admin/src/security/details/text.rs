@@ -254,11 +254,9 @@ impl FigureName {
             F::Archive => "archive",
             F::Keys => "keys",
             F::Covered => "they protect at most",
-            F::StatedUntil => "statements read until",
             F::Way => "way of paying",
-            F::Sponsor | F::Amount | F::Reference | F::Deposit | F::AssumedDeposits | F::FromBalances => {
-                self.cash_label()
-            }
+            F::Sponsor | F::Amount | F::Reference | F::StatedUntil | F::Transferred => self.cash_label(),
+            F::Deposit | F::AssumedDeposits | F::FromBalances => self.cash_label(),
             F::Issuer | F::Audiences | F::UserClaim | F::UserPrefix | F::AllowanceClaim | F::LoginKeys => {
                 self.login_label()
             }
@@ -271,6 +269,8 @@ impl FigureName {
         use FigureName as F;
         match self {
             F::Sponsor => "sponsor",
+            F::StatedUntil => "statements read until",
+            F::Transferred => "sent to sponsors, by the bank's statement",
             F::Reference => "reference",
             F::Deposit => "deposit",
             F::AssumedDeposits => "sponsors' totals that count as deposits, since none is listed",

@@ -252,6 +252,11 @@ fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
                 ),
             });
         }
+        if account.is_some_and(|account| account.restored.is_some()) {
+            steps.push(format!(
+                "Before an export or a refund, check it against the bank's statement: `hongbao money check --dir {dir} --build {build}`"
+            ));
+        }
         match event.state {
             Some(EventState::Paused) => {
                 steps.push(format!("Let its later slots run: `hongbao resume --dir {dir} --build {build}`"))
@@ -263,11 +268,6 @@ fn next_steps(restored: &Restored, cluster: &Cluster) -> Vec<String> {
             }
             _ => {}
         }
-    }
-    if !restored.events.is_empty() {
-        steps.push(format!(
-            "Before an export or a refund, compare that event with the bank's statement: `hongbao money check --dir {dir} --event ID`"
-        ));
     }
     steps
 }

@@ -189,7 +189,7 @@ fn winners_sentence(plan: &FinishPlan, remains: Remains, list: Option<&str>, has
         Some(_) => format!("hongbao pays the winners, and could not pay all: do not pay from {WINNERS}."),
         None => match list {
             Some(list) => {
-                format!("hongbao has paid nobody: finance pays the winners from {list}, once.{tax}")
+                format!("hongbao makes no payments here: finance pays the winners from {list}, once.{tax}")
             }
             None => "No winner is left to pay by hand.".to_owned(),
         },

@@ -65,7 +65,8 @@ async fn open_money(
 
 /// Says what is left to do for a refunded event that has an archive.
 pub(super) fn remains_sentence(remains: Remains, timezone: &str, now: UnixMs) -> String {
-    let Remains { unreleased, to_pay_by_hand, held_by_hand, to_transfer, returns_until, unchecked } = remains;
+    let Remains { unreleased, to_pay_by_hand, held_by_hand, to_transfer, returns_until, unchecked, .. } =
+        remains;
     if let Some(mark) = unchecked {
         return format!(
             "It was restored, so pay and transfer nothing until it is checked against a statement that reaches to {}.",

@@ -3,6 +3,7 @@
 use admin::error::{Context, ErrorKind, Result};
 use kvsvr::api::Kv;
 use payment::balance::{self, Accounts, Returns};
+use payment::cash::by_hand::FIRST_LIST;
 use payment::cash::{CashBook, Way};
 use payment::payout::mandate;
 use payment::refund::Statement;
@@ -28,6 +29,8 @@ pub(super) struct Due {
     paid_by_hand: Option<Fen>,
     /// Credited money of a refunded event that hongbao does not pay.
     to_pay_by_hand: Fen,
+    /// The number of the list that has that money.
+    list: u32,
     /// True if the event had no cash book at its launch.
     may_lack_entries: bool,
     /// True if a restore may have lost transfers.
@@ -65,6 +68,7 @@ impl Due {
             way: book.way(),
             paid_by_hand: book.paid_by_hand(),
             to_pay_by_hand: if is_open { book.to_pay_by_hand(total.credited.fen) } else { Fen::ZERO },
+            list: book.open_hand_list().map_or(FIRST_LIST, |list| list.number),
             may_lack_entries: !book.is_from_launch(),
             is_unchecked: false,
             named: build_option("refund transferred", &build.path),
@@ -125,8 +129,8 @@ impl Due {
         }
         if !self.to_pay_by_hand.is_zero() {
             lines.push(format!(
-                "Winners get {} yuan by hand. Once all are paid, book that: hongbao payout by-hand {named}",
-                self.to_pay_by_hand
+                "Winners get {} yuan by hand. Once all are paid, book that: hongbao payout by-hand {named} --list {}",
+                self.to_pay_by_hand, self.list
             ));
         }
         lines
