@@ -13,6 +13,8 @@
 //!   hongbao/cash/<build>/lapse/<time>                        written before that money lapses
 //!   hongbao/cash/<build>/export/<time of its orders>         written before those orders
 //!   hongbao/cash/<build>/file/<number>                       written before the bank file leaves the build directory
+//!   hongbao/cash/<build>/copy/<number>/<time>                written before a second copy of that file
+//!   hongbao/cash/<build>/overpaid/<order>, recalled/<order>
 //!   hongbao/cash/<build>/checked/<time of the restore>
 //! ```
 //! Invariant: each entry has a key of its own and is written once, so entries are only added.
@@ -36,6 +38,7 @@ use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
 use self::by_hand::{BatchSums, FIRST_LIST, HandList};
+use crate::payout::file::overpaid::{BookedOverpayment, Overpayment, Overpayments};
 use crate::payout::id::OrderId;
 use crate::payout::mandate::Scope;
 use crate::payout::settings::{Backend, DAY};
@@ -152,6 +155,14 @@ pub enum Fact {
         made_ms: UnixMs,
     },
     BankFile(BankFile),
+    /// A second copy of the bank file with this number is about to leave.
+    Copy {
+        number: u32,
+        at_ms: UnixMs,
+    },
+    Overpaid(Overpayment),
+    /// The bank has got an overpayment back.
+    Recalled(Overpayment),
     /// The bank file with this digest leaves out these orders of a failed export, so they still count as new.
     Omitted {
         made_ms: UnixMs,
@@ -189,6 +200,9 @@ impl Fact {
             Fact::Confirmed(refund_part) => of("confirmed", refund_part),
             Fact::Export { made_ms } => format!("export/{}", made_ms.0),
             Fact::BankFile(file) => format!("file/{:010}", file.number),
+            Fact::Copy { number, at_ms } => format!("copy/{number:010}/{}", at_ms.0),
+            Fact::Overpaid(overpayment) => format!("overpaid/{}", overpayment.order),
+            Fact::Recalled(overpayment) => format!("recalled/{}", overpayment.order),
             Fact::Omitted { made_ms, .. } => format!("omitted/{}", made_ms.0),
             Fact::UnnumberedFile { at_ms } => format!("unnumbered-file/{}", at_ms.0),
             Fact::Refund {} => "refund".to_owned(),
@@ -212,10 +226,25 @@ impl Fact {
         self.scope().is_none() && !matches!(self, Fact::HandList(_))
     }
 
+    /// Returns true if a node of version 0.4.0 could not read a book with this entry.
+    pub fn is_of_level_5(&self) -> bool {
+        matches!(
+            self,
+            Fact::HandList(_)
+                | Fact::HandLapse { .. }
+                | Fact::Copy { .. }
+                | Fact::Overpaid(_)
+                | Fact::Recalled(_)
+        )
+    }
+
     /// Returns the grant under which a step makes this entry, without an approval of its own.
     pub fn scope(&self) -> Option<Scope> {
         match self {
-            Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) => Some(Scope::Export),
+            Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) | Fact::Copy { .. } => {
+                Some(Scope::Export)
+            }
+            Fact::Overpaid(_) | Fact::Recalled(_) => Some(Scope::Import),
             Fact::Lapse { .. } => Some(Scope::Lapse),
             _ => None,
         }
@@ -356,9 +385,23 @@ impl CashBook {
         omitted.into_iter().flatten().copied().collect()
     }
 
+    pub fn overpayments(&self) -> Overpayments {
+        let booked = |entry: &Entry| {
+            let Fact::Overpaid(overpayment) = entry.fact else { return None };
+            let is_recalled = self.booked_ms(&Fact::Recalled(overpayment)).is_some();
+            Some((
+                overpayment.order,
+                BookedOverpayment { overpayment, booked_ms: entry.booked_ms, is_recalled },
+            ))
+        };
+        self.0.values().filter_map(booked).collect()
+    }
+
     /// Returns the time until which a payment can come back, if the payouts have this deadline.
     pub fn returns_until(&self, deadline_ms: UnixMs) -> UnixMs {
-        let last_file = self.bank_files().last().and_then(|file| self.booked_ms(&Fact::BankFile(file)));
+        let files =
+            self.0.values().filter(|entry| matches!(entry.fact, Fact::BankFile(_) | Fact::Copy { .. }));
+        let last_file = files.map(|entry| entry.booked_ms).max();
         last_file.map_or(deadline_ms, |at| at.plus(RETURNED_WITHIN).max(deadline_ms))
     }
 }
@@ -375,7 +418,7 @@ mod tests {
 
     use super::*;
 
-    const SAMPLES: [&str; 8] = [
+    const SAMPLES: [&str; 11] = [
         r#"{"format":1,"booked_ms":1,"way":{"number":0,"way":"wallet"}}"#,
         r#"{"format":1,"booked_ms":2,"way":{"number":1,"way":"by_hand"}}"#,
         r#"{"format":1,"booked_ms":3,"paid_by_hand":{"fen":600}}"#,
@@ -384,6 +427,9 @@ mod tests {
         r#"{"format":1,"booked_ms":6,"refund":{}}"#,
         r#"{"format":1,"booked_ms":7,"lapse":{"at_ms":7,"before":[[1,20]]}}"#,
         r#"{"format":1,"booked_ms":8,"checked":{"restored_ms":2,"until_ms":8,"stated":{"count":1,"fen":5},"transferred":0,"accepts_loss":false}}"#,
+        r#"{"format":1,"booked_ms":9,"copy":{"number":1,"at_ms":9}}"#,
+        r#"{"format":1,"booked_ms":10,"overpaid":{"order":"hbe9b1fc57rp8k7k8lmfso3c6vbo0000","fen":120,"batch":1}}"#,
+        r#"{"format":1,"booked_ms":11,"recalled":{"order":"hbe9b1fc57rp8k7k8lmfso3c6vbo0000","fen":120,"batch":1}}"#,
     ];
 
     fn book(samples: &[&str]) -> CashBook {
@@ -396,6 +442,13 @@ mod tests {
     fn the_bytes_of_entries_are_frozen() {
         let written = |entry: &Entry| String::from_utf8(encode(entry).to_vec()).expect("JSON");
         assert_eq!(book(&SAMPLES).entries().into_iter().map(written).collect::<Vec<_>>(), SAMPLES);
+    }
+
+    #[test]
+    fn an_overpayment_stands_until_it_is_recalled() {
+        let recalled =
+            |samples| Vec::from_iter(book(samples).overpayments().values().map(|it| it.is_recalled));
+        assert_eq!([recalled(&SAMPLES[..10]), recalled(&SAMPLES)], [[false], [true]]);
     }
 
     #[test]

@@ -264,6 +264,32 @@ fn an_export_that_fails_loses_no_order_and_a_bank_file_can_be_written_again() {
 }
 
 #[test]
+#[ignore = "long: a cluster for one rare entry"]
+fn a_second_copy_and_a_payment_beyond_the_credit_are_entries_and_the_ledger_has_the_banks_cash() {
+    let desk = Desk::that_pays_by_file();
+    desk.types(LAUNCH).expect(0);
+    let won = desk.win(1);
+    desk.types(&format!("{FINISH} --grace 0")).expect(6);
+    for (orders, status) in [("one.xlsx", "refused"), ("two.xlsx", "paid")] {
+        desk.types(&format!("payout export --build build --out {orders} --yes")).expect(0);
+        if status == "paid" {
+            desk.types("payout export --build build --again 2 --out copy.xlsx --yes").expect(0);
+        }
+        desk.answer(orders, status);
+        desk.types("payout import result.xlsx --build build --yes").expect(0);
+    }
+    desk.types(FINISH).expect(0);
+
+    desk.answer("one.xlsx", "paid");
+    let late = "payout import result.xlsx --correct --build build --yes";
+    assert_eq!(desk.json(late)["overpaid"]["fen"], won);
+    assert_eq!(desk.json(late)["changes_books"], false);
+    desk.check_ledger(600_000 - 2 * won, 600_000 - won);
+    let entries = desk.cluster.run("kv get hongbao/cash/").expect(0).out;
+    assert!(entries.contains("/copy/0000000002/") && entries.contains("/overpaid/"), "{entries}");
+}
+
+#[test]
 fn a_back_end_that_comes_later_never_pays_winners_whom_finance_was_told_to_pay() {
     let mut desk = Desk::at(DevCluster::up_without_payouts());
     desk.types(LAUNCH).expect(0);

@@ -163,7 +163,7 @@ pub fn fields(problem: &Problem<RowPlace>) -> &'static [Field] {
         Problem::Contradiction(_)
         | Problem::Superseded(_)
         | Problem::OrderedAgain(_)
-        | Problem::SpentAgain
+        | Problem::Overpaid(_)
         | Problem::Waiting => &[Field::Status],
         _ => &[Field::Order, Field::Memo, Field::Reason],
     }

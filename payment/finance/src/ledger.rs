@@ -94,7 +94,9 @@ impl Totals {
     fn balances(&self, source: &Source) -> Balances {
         let manifest = &source.manifest;
         let by_hand = source.cash.paid_by_hand().unwrap_or_default();
-        let paid = i128::from(self.payouts.paid.get()) + i128::from(by_hand.get());
+        let standing = source.cash.overpayments().into_values().filter(|it| !it.is_recalled);
+        let overpaid: i128 = standing.map(|it| i128::from(it.overpayment.fen.get())).sum();
+        let paid = i128::from(self.payouts.paid.get()) + i128::from(by_hand.get()) + overpaid;
         let mut balances = Balances::from([(Account::Cash, cash::net_movement(source) - paid)]);
         for (account, fen) in self.accounts.iter() {
             // An amendment that was taken back leaves empty accounts.
@@ -151,6 +153,7 @@ pub async fn draft(
     journal.add_refunds(&before.accounts, last_open)?;
     journal.add_payouts().await?;
     journal.add_paid_by_hand()?;
+    journal.add_overpayments()?;
     journal.add_movements()?;
 
     let equals_books = before == Totals::read(source).await?;

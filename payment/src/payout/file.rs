@@ -19,6 +19,7 @@ mod images;
 pub mod import;
 mod lapse;
 mod mandated;
+pub mod overpaid;
 pub mod signature;
 
 pub use self::lapse::LapseOutlook;

@@ -40,6 +40,7 @@ impl Names {
         let build = &self.build;
         let (batch, leaf) = match account {
             Account::Cash => return format!("Assets:Hongbao:{build}:Cash"),
+            Account::Overpaid => return format!("Assets:Hongbao:{build}:Overpaid"),
             Account::Balance(sponsor_id) => {
                 return format!("Liabilities:Hongbao:{build}:Sponsor{sponsor_id}:Balance");
             }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use jiff::civil::Date;
 use payment::balance::{Movement, MovementKind};
+use payment::cash::Fact;
 use payment::cash::by_hand::LAPSE_NAME;
+use payment::payout::file::overpaid::Overpayment;
 use ticket::id::BatchId;
 use ticket::money::Fen;
 
@@ -43,6 +45,19 @@ impl Journal<'_> {
         let date = self.date(lapse.booked_ms)?;
         for (batch, fen) in source.cash.lapsed_by_hand() {
             self.add(Transaction::sum(date, Kind::Lapsed, *batch, *fen))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_overpayments(&mut self) -> Result<()> {
+        for entry in self.source.cash.entries() {
+            let (kind, Overpayment { order, fen, batch }) = match entry.fact {
+                Fact::Overpaid(overpayment) => (Kind::Overpaid, overpayment),
+                Fact::Recalled(overpayment) => (Kind::Recalled, overpayment),
+                _ => continue,
+            };
+            let sum = Transaction::sum(self.date(entry.booked_ms)?, kind, batch, fen);
+            self.add(Transaction { reference: order.to_string(), ..sum })?;
         }
         Ok(())
     }

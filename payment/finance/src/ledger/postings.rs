@@ -14,8 +14,10 @@
 //!   taken_back    refund     cash         the deposit never arrived
 //!   carried_over  refund     cash         it funds another event, in whose cash it appears
 //!   reversed      cash       balance      a transfer was wrong, or came back
+//!   overpaid      overpaid   cash         a bank's late payment of money that had left or lapsed
+//!   recalled      cash       overpaid
 //! ```
-//! Cash is an asset. The other accounts are liabilities. Each batch has its own, except for the balance: that is
+//! Cash and overpaid are assets. The other accounts are liabilities. Each batch has its own, except for the balance: that is
 //! a sponsor's money beside its batches, and takes the place of their accounts.
 //!
 //! Invariant: a transaction moves one amount between two accounts, so it balances.
@@ -34,6 +36,7 @@ use world::UnixMs;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Account {
     Cash,
+    Overpaid,
     Unopened(BatchId),
     Pending(BatchId),
     Winners(BatchId),
@@ -63,6 +66,8 @@ pub enum Kind {
     TakenBack,
     CarriedOver,
     Reversed,
+    Overpaid,
+    Recalled,
 }
 
 impl Kind {
@@ -80,6 +85,8 @@ impl Kind {
             Kind::TakenBack => "taken_back",
             Kind::CarriedOver => "carried_over",
             Kind::Reversed => "reversed",
+            Kind::Overpaid => "overpaid",
+            Kind::Recalled => "recalled",
         }
     }
 }
@@ -123,7 +130,8 @@ impl Transaction {
 
     pub fn debit(&self) -> Account {
         match self.kind {
-            Kind::Funded | Kind::Returned | Kind::Reversed => Account::Cash,
+            Kind::Funded | Kind::Returned | Kind::Reversed | Kind::Recalled => Account::Cash,
+            Kind::Overpaid => Account::Overpaid,
             Kind::Moved | Kind::Opened | Kind::Credited | Kind::Refunded => Account::Unopened(self.batch),
             Kind::Transferred | Kind::TakenBack | Kind::CarriedOver => {
                 self.balance_or(Account::Refund(self.batch))
@@ -137,7 +145,10 @@ impl Transaction {
             Kind::Funded | Kind::Moved => self.balance_or(Account::Unopened(self.to)),
             Kind::Opened => Account::Pending(self.batch),
             Kind::Credited | Kind::Returned => Account::Winners(self.batch),
-            Kind::Paid | Kind::Transferred | Kind::TakenBack | Kind::CarriedOver => Account::Cash,
+            Kind::Paid | Kind::Transferred | Kind::TakenBack | Kind::CarriedOver | Kind::Overpaid => {
+                Account::Cash
+            }
+            Kind::Recalled => Account::Overpaid,
             Kind::Refunded | Kind::Lapsed | Kind::Reversed => self.balance_or(Account::Refund(self.batch)),
         }
     }

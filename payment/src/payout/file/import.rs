@@ -5,18 +5,20 @@
 //!
 //! Invariant: a file with a problem yields no commands.
 
-use std::fmt;
+mod entry;
+
 use std::time::Duration;
 
 use serde::Serialize;
-use ticket::money::{Fen, Tally, yuan};
+use ticket::money::{Fen, Tally};
 use ticket::user::Login;
-use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
+pub use self::entry::{Entry, Problem};
 use super::mandated::{FileError, MandatedPurses, unfinished};
-use crate::payout::command::{Conclusion, PurseCommand};
-use crate::payout::id::{OrderId, PurseId};
+use super::overpaid::{BookedOverpayment, Overpayment, Overpayments};
+use crate::payout::command::PurseCommand;
+use crate::payout::id::PurseId;
 use crate::payout::purse::{NoteKind, ORDERS_MAX, Order, OrderState, Purse};
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::store;
@@ -24,135 +26,6 @@ use crate::payout::store;
 /// Time after the deadline in which a payer's last request could still reach the back end.
 pub const LATE_REQUESTS_WITHIN: Duration = DAY;
 const PURSES_PER_READ: usize = 4_096;
-
-/// One row of a result. `P` is its place in the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry<P> {
-    pub id: OrderId,
-    /// `Open` for a row without a result.
-    pub state: OrderState,
-    pub amount: Option<Fen>,
-    pub payee: Option<String>,
-    pub paid_ms: Option<UnixMs>,
-    /// The reason for a refusal.
-    pub reason: String,
-    pub place: P,
-}
-
-impl<P> Entry<P> {
-    fn conclusion(&self, order: Order) -> Conclusion {
-        match self.state {
-            OrderState::Paid => Conclusion::Paid(order.amount),
-            _ => Conclusion::Refused(self.reason.clone()),
-        }
-    }
-}
-
-/// The reason why an entry cannot be booked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Problem<P> {
-    /// The entry at this place has the same id.
-    Duplicate(P),
-    OtherBuild,
-    NoPurse,
-    NotSigned,
-    /// The books lack the order, and payouts are not paused as they are after a restore.
-    NoOrder,
-    /// The books lack the order, and it cannot be the next one of its purse.
-    DoesNotFollow,
-    /// The books lack the order, and its purse owes only this much.
-    NotOwed(Fen),
-    /// The books lack the order, and make none while its user is held.
-    Held,
-    NoAmount,
-    /// The order is for this amount.
-    OtherAmount(Fen),
-    /// The order is for this user.
-    OtherPayee(String),
-    /// The order has this result, and the import may not correct it.
-    Contradiction(OrderState),
-    /// The order's result was corrected at this time, and the entry is not known to be later.
-    Superseded(UnixMs),
-    /// A refused order was paid after all, but its money is in this open order.
-    OrderedAgain(OrderId),
-    /// A refused order was paid after all, but its money was paid again or has lapsed.
-    SpentAgain,
-    /// The back end's last word was that it holds the order.
-    Waiting,
-    /// A payer may send the order, or a request of one may arrive, until this time.
-    WithPayer(UnixMs),
-}
-
-impl<P: fmt::Display> Problem<P> {
-    /// Says what is wrong with an entry, and what to do. `time` formats a time for people.
-    pub fn describe(&self, entry: &Entry<P>, time: impl Fn(UnixMs) -> String) -> String {
-        let id = entry.id;
-        let amount = yuan(entry.amount.unwrap_or_default().get());
-        match self {
-            Problem::Duplicate(first) => {
-                format!("order {id} is also in {first}; keep one row for each order")
-            }
-            Problem::OtherBuild => format!("order {id} belongs to another build; import it with that build"),
-            Problem::NoPurse => format!(
-                "there is no order {id}; correct the id or, after a restore, repeat `hongbao reconcile run --release`"
-            ),
-            Problem::NotSigned => {
-                format!("the purse of order {id} does not bear finance's signature; remove the row")
-            }
-            Problem::NoOrder => format!(
-                "there is no order {id}; correct the id or, if a restore lost the order, run `hongbao payout pause`"
-            ),
-            Problem::DoesNotFollow => format!(
-                "there is no order {id}, and its user's previous order is missing or open; import that result first"
-            ),
-            Problem::NotOwed(owed) => format!(
-                "there is no order {id}, and its user is owed {} yuan, not {amount}; \
-                 after a restore, repeat `hongbao reconcile run --release`",
-                yuan(owed.get())
-            ),
-            Problem::Held => format!(
-                "there is no order {id}, and its user is held; while payouts are paused, run `hongbao payout \
-                 unhold`, import the file, and hold the user again"
-            ),
-            Problem::NoAmount => format!("order {id} has no amount; fill it in"),
-            Problem::OtherAmount(ordered) => format!(
-                "order {id} is for {} yuan, not {amount}; correct the amount, or leave the status empty",
-                yuan(ordered.get())
-            ),
-            Problem::OtherPayee(user) => {
-                let payee = entry.payee.as_deref().unwrap_or_default();
-                format!(
-                    "order {id} is for user {user:?}, not {payee:?}; check that the rows were not mixed up"
-                )
-            }
-            Problem::Contradiction(OrderState::Paid) => format!(
-                "order {id} is already booked as paid; if the money came back, repeat the command with --correct"
-            ),
-            Problem::Contradiction(_) => format!(
-                "order {id} is already booked as refused; if the bank paid it after all, repeat the command with \
-                 --correct before the next export"
-            ),
-            Problem::Superseded(at) => format!(
-                "order {id} was corrected at {}; remove the row or, if it is newer, give it a later paid_at",
-                time(*at)
-            ),
-            Problem::OrderedAgain(open) => format!(
-                "the money of order {id} was ordered again; stop order {open} at the bank, and add it as refused"
-            ),
-            Problem::SpentAgain => format!(
-                "the money of order {id} has since been paid again or has lapsed; have the bank recall one payment, \
-                 and list that as returned"
-            ),
-            Problem::Waiting => format!(
-                "the back end still holds order {id}, and may pay it; have it refused there, which payers then book"
-            ),
-            Problem::WithPayer(until) => format!(
-                "order {id} is not from an export, and the back end may still pay it; import it after {}",
-                time(*until)
-            ),
-        }
-    }
-}
 
 /// Returns true if a cell names this user. Exports put an apostrophe before ids that spreadsheets would change,
 /// and readers change or drop spaces and other characters that people do not see.
@@ -183,6 +56,8 @@ pub struct ImportOutlook {
     pub returned: Tally,
     /// Orders that were booked as refused, and that the bank has paid.
     pub paid_after_all: Tally,
+    /// Of those, the orders whose money had been paid again or had lapsed.
+    pub overpaid: Tally,
     /// Rows that are ignored, because a correction has replaced their result.
     pub superseded: Tally,
 }
@@ -191,6 +66,10 @@ pub struct ImportOutlook {
 #[derive(Debug, Default)]
 pub struct Import {
     pub outlook: ImportOutlook,
+    /// The caller has to add these two to the cash book.
+    pub overpaid: Vec<Overpayment>,
+    pub recalled: Vec<Overpayment>,
+    known: Overpayments,
     may_correct: bool,
     /// The purses that the file names, sorted.
     purses: Vec<PurseId>,
@@ -201,7 +80,7 @@ pub struct Import {
 impl Import {
     /// Returns true if the books have everything that the file says.
     pub fn is_booked(&self) -> bool {
-        self.rounds.is_empty()
+        self.rounds.is_empty() && self.overpaid.is_empty() && self.recalled.is_empty()
     }
 
     /// Returns true if the file has a row about this purse.
@@ -231,8 +110,9 @@ impl MandatedPurses<'_> {
     pub async fn check_correction<'e, P: Clone + Ord>(
         &self,
         entries: &'e [Entry<P>],
+        known: Overpayments,
     ) -> Result<Result<Import, Problems<'e, P>>, FileError> {
-        self.compare(entries, Import { may_correct: true, ..Import::default() }).await
+        self.compare(entries, Import { may_correct: true, known, ..Import::default() }).await
     }
 
     async fn compare<'e, P: Clone + Ord>(
@@ -291,9 +171,7 @@ impl MandatedPurses<'_> {
             let booked = purse.orders.get(usize::from(entry.id.number)).map(|order| order.state);
             booked == Some(OrderState::Refused) && entry.state == OrderState::Paid
         });
-        let may_correct = import.may_correct;
-        let outlook = &mut import.outlook;
-        let mut rehearsal = Rehearsal { mandated: self, may_correct, purse, outlook, commands: Vec::new() };
+        let mut rehearsal = Rehearsal { mandated: self, purse, import, commands: Vec::new() };
         let problems =
             entries.iter().filter_map(|entry| Some((*entry, rehearsal.play(entry).err()?))).collect();
         let commands = rehearsal.commands;
@@ -305,9 +183,8 @@ impl MandatedPurses<'_> {
 /// A copy of a purse, as the commands so far would leave it.
 struct Rehearsal<'r> {
     mandated: &'r MandatedPurses<'r>,
-    may_correct: bool,
     purse: Purse,
-    outlook: &'r mut ImportOutlook,
+    import: &'r mut Import,
     commands: Vec<PurseCommand>,
 }
 
@@ -335,20 +212,21 @@ impl Rehearsal<'_> {
             _ => {}
         }
         match (order.state, entry.state) {
-            (OrderState::Open, OrderState::Open) => self.outlook.open.add(order.amount),
+            (OrderState::Open, OrderState::Open) => self.import.outlook.open.add(order.amount),
             (_, OrderState::Open) => {}
             (OrderState::Open, _) => self.conclude(entry, order)?,
-            (booked, state) if booked == state => self.outlook.already_booked.add(order.amount),
-            _ if self.may_correct => self.correct(entry, order)?,
+            _ if let Some(&booked) = self.import.known.get(&entry.id) => self.recall(entry, booked),
+            (booked, state) if booked == state => self.import.outlook.already_booked.add(order.amount),
+            _ if self.import.may_correct => self.correct(entry, order)?,
             _ if self.is_superseded(entry, order) => {
-                self.outlook.superseded.add(order.amount);
+                self.import.outlook.superseded.add(order.amount);
                 return Ok(());
             }
             (booked, _) => return Err(Problem::Contradiction(booked)),
         }
         match entry.state {
-            OrderState::Paid => self.outlook.paid.add(order.amount),
-            OrderState::Refused => self.outlook.refused.add(order.amount),
+            OrderState::Paid => self.import.outlook.paid.add(order.amount),
+            OrderState::Refused => self.import.outlook.refused.add(order.amount),
             OrderState::Open => {}
         }
         Ok(())
@@ -396,7 +274,7 @@ impl Rehearsal<'_> {
             concluded_ms: None,
         });
         self.commands.push(PurseCommand::Order { id: entry.id, amount, by_file, at: made_ms });
-        self.outlook.recreated.add(amount);
+        self.import.outlook.recreated.add(amount);
         Ok(())
     }
 
@@ -435,17 +313,24 @@ impl Rehearsal<'_> {
             return Err(Problem::Superseded(concluded_ms));
         }
         if entry.state == OrderState::Refused {
-            self.outlook.returned.add(order.amount);
+            let mut own = self.import.known.range(entry.id.purse.order(0)..=entry.id.purse.order(u16::MAX));
+            if let Some((first, _)) = own.find(|(_, booked)| !booked.is_recalled) {
+                return Err(Problem::Overpaid(*first));
+            }
+            self.import.outlook.returned.add(order.amount);
             if armed(Mutant::ReturnStaysPaid) {
                 return Ok(());
             }
         } else if self.purse.sums().owed >= order.amount {
-            self.outlook.paid_after_all.add(order.amount);
+            self.import.outlook.paid_after_all.add(order.amount);
+        } else if let Some((open, _)) = self.purse.open_order() {
+            return Err(Problem::OrderedAgain(open));
         } else {
-            return Err(self
-                .purse
-                .open_order()
-                .map_or(Problem::SpentAgain, |(open, _)| Problem::OrderedAgain(open)));
+            self.import.outlook.paid_after_all.add(order.amount);
+            self.import.outlook.overpaid.add(order.amount);
+            let batch = self.purse.release.credits[0].packet.batch;
+            self.import.overpaid.push(Overpayment { order: entry.id, fen: order.amount, batch });
+            return Ok(());
         }
         let at = self.mandated.now.max(concluded_ms.plus(Duration::from_millis(1)));
         let conclusion = entry.conclusion(order);
@@ -458,6 +343,18 @@ impl Rehearsal<'_> {
             keeps_history: !armed(Mutant::ReturnOverwrites),
         });
         Ok(())
+    }
+
+    /// Books an overpayment as recalled. Only a row with a later time can say so, because the first results had it as refused.
+    fn recall<P>(&mut self, entry: &Entry<P>, booked: BookedOverpayment) {
+        let BookedOverpayment { overpayment, booked_ms, is_recalled } = booked;
+        let is_return = entry.state == OrderState::Refused && Some(booked_ms) < entry.paid_ms;
+        if is_return && !is_recalled {
+            self.import.outlook.returned.add(overpayment.fen);
+            self.import.recalled.push(overpayment);
+        } else {
+            self.import.outlook.already_booked.add(overpayment.fen);
+        }
     }
 
     fn check_payers_are_done<P>(&self) -> Result<(), Problem<P>> {

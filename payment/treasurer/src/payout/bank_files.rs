@@ -271,6 +271,8 @@ impl PayoutSession<'_> {
             return self.deliver(&kept, out, &key).await.map(drop);
         }
         self.request(PayoutStep::ExportAgain { new: Tally::default(), repeated: file.orders }).await?;
+        self.note(Fact::Copy { number: file.number, at_ms: self.purses.now() }).await?;
+        self.treasurer.copy_cash_book().await?;
         let outcome = self.deliver(&kept, out, &key).await;
         self.finish(Scope::Export, &outcome, |_| vec![format!("bank file {} written again", file.number)])
             .await;

@@ -4,6 +4,7 @@
 
 use admin::error::Result;
 use admin::money::payout::PayoutStep;
+use payment::cash::Fact;
 use payment::payout::file::import::{Entry, Import, ImportOutlook, Problems};
 use payment::payout::mandate::Scope;
 use payment::payout::purse::Purse;
@@ -52,6 +53,7 @@ impl ImportPlan {
             recreated,
             returned,
             paid_after_all,
+            overpaid,
             superseded,
         } = self.outlook();
         let always = [("paid", paid), ("refused, and owed again", refused)];
@@ -59,6 +61,7 @@ impl ImportPlan {
             ("of these, booked before", already_booked),
             ("of these, booked as paid and now returned", returned),
             ("of these, booked as refused and paid after all", paid_after_all),
+            ("of those, paid twice or after a lapse, at the company's cost", overpaid),
             ("ignored, because a later answer has corrected them", superseded),
             ("still open", open),
             ("lost in a restore, and made again", recreated),
@@ -85,7 +88,8 @@ impl PayoutSession<'_> {
         &self,
         results: &'e BankResults<P>,
     ) -> Result<Result<ImportPlan, Problems<'e, P>>> {
-        let checked = self.purses.check_correction(&results.entries).await;
+        let overpayments = self.treasurer.cash_book().await?.overpayments();
+        let checked = self.purses.check_correction(&results.entries, overpayments).await;
         let checked = checked.map_err(|error| self.failure(error).of_read())?;
         Ok(checked.and_then(|import| ImportPlan::of(results, import).ok_or_else(Vec::new)))
     }
@@ -95,6 +99,9 @@ impl PayoutSession<'_> {
         let work = async {
             if plan.changes_books() {
                 self.book(plan).await?;
+            }
+            if !self.treasurer.cash_book().await?.overpayments().is_empty() {
+                self.treasurer.copy_cash_book().await?;
             }
             self.keep_images(&|purse: &Purse| plan.import.names(purse.id())).await
         };
@@ -110,7 +117,17 @@ impl PayoutSession<'_> {
             _ => PayoutStep::Correct { file, paid, refused, returned, paid_after_all },
         };
         self.request(step).await?;
-        let outcome = self.purses.import(&plan.import).await.map_err(|error| self.failure(error));
+        let outcome = async {
+            self.purses.import(&plan.import).await.map_err(|error| self.failure(error))?;
+            let overpaid = plan.import.overpaid.iter().copied().map(Fact::Overpaid);
+            let facts =
+                Vec::from_iter(overpaid.chain(plan.import.recalled.iter().copied().map(Fact::Recalled)));
+            for fact in facts {
+                self.note(fact).await?;
+            }
+            Ok(())
+        };
+        let outcome = outcome.await;
         self.finish(Scope::Import, &outcome, |()| plan.describe()).await;
         outcome
     }

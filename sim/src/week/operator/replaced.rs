@@ -13,6 +13,9 @@ use admin::error::Result;
 use admin::standing;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use payment::payout::purse::Purse;
+use payment::payout::settings::Backend;
+use ticket::user::Login;
 use tokio::time::sleep;
 use world::NodeId;
 
@@ -22,9 +25,9 @@ use super::{Done, Operator, Phase, TREASURER, broken, not_yet, skip_to};
 use crate::env::backup::ROOT;
 use crate::env::disk::SimDisk;
 use crate::env::time;
+use crate::history::week::Told;
 use crate::host::node::LooseDrive;
 use crate::week::steps::Step;
-use payment::payout::settings::Backend;
 
 /// Time in which restarted nodes would begin to issue.
 const ISSUES_WITHIN: Duration = Duration::from_secs(4);
@@ -166,11 +169,31 @@ impl Operator {
         let unbooked = account.unbooked.iter().map(|purse| (purse.user_id, purse.paid_fen.get()));
         self.seen(number).unexplained = written_off.chain(unbooked).collect();
         let purses = self.purses(number).await?;
+        purses.iter().for_each(|purse| self.note_matched_wins(number, purse));
         payments.retain(|paid| purses.iter().all(|purse| purse.release.login != paid.payee));
         let history = &mut self.outside().history;
         history.troubled.extend(payments.iter().map(|paid| paid.payee));
         history.unbooked.extend(payments.iter().map(|paid| paid.id));
         Ok(())
+    }
+
+    /// Records the wins that a catch-up has set against lost payments although their user has not opened them. His app
+    /// lists them from now on. He cannot get more of them than he has unopened tickets.
+    fn note_matched_wins(&self, number: usize, purse: &Purse) {
+        let login = purse.release.login;
+        let Login::Number(user) = login else { return };
+        let mut seen = self.seen(number);
+        let issued =
+            seen.issuing.iter().flat_map(|visit| &visit.issues).filter(|issue| issue.user == user.0).count();
+        let unopened = issued.saturating_sub(seen.told.keys().filter(|(winner, _)| *winner == login).count());
+        let mut credits = purse.release.credits.clone();
+        credits.retain(|credit| !seen.told.contains_key(&(login, credit.packet)));
+        let now_ms = time::elapsed_ms();
+        for credit in credits.iter().take(unopened) {
+            let fen = credit.amount.get();
+            let told = Told { fen, first_ms: now_ms, last_ms: now_ms, is_released: true, may_be_lost: false };
+            seen.told.insert((login, credit.packet), told);
+        }
     }
 
     /// Replaces the store by its copy. What was released since is then on no disk.

@@ -202,6 +202,9 @@ fn describe(plan: &BookingPlan, accounts: &Accounts) -> String {
         | Fact::Omitted { .. }
         | Fact::BankFile(_)
         | Fact::HandList(_)
+        | Fact::Copy { .. }
+        | Fact::Overpaid(_)
+        | Fact::Recalled(_)
         | Fact::UnnumberedFile { .. }
         | Fact::Refund {}
         | Fact::Lapse { .. } => plan.fact.name(),

@@ -20,8 +20,8 @@ use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::UnixMs;
 
-/// The cluster's level from which every node can read a list for paying by hand.
-const LISTS_FROM_LEVEL: u32 = 5;
+/// The cluster's level from which every node can read all entries.
+const NEW_ENTRIES_FROM_LEVEL: u32 = 5;
 
 /// An entry that may be added now.
 pub(crate) struct Booking {
@@ -67,6 +67,10 @@ pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact, now: UnixMs)
         }
         return Ok(None);
     }
+    if fact.is_of_level_5() && !has_level(kv, NEW_ENTRIES_FROM_LEVEL).await? {
+        let message = "this entry of the cash book needs this version on every node: finish the upgrade, and repeat the command";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
     if let Some(scope) = fact.scope() {
         check_granted(kv, build, scope).await?;
         return Ok(Some(Booking { sentence: describe(fact, None), absent: Vec::new() }));
@@ -79,9 +83,6 @@ pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact, now: UnixMs)
     }
     if matches!(fact, Fact::HandList(_) | Fact::HandLapse { .. }) {
         restored::check_checked(kv, build).await?;
-        ErrorKind::Refused.unless(has_level(kv, LISTS_FROM_LEVEL).await?, || {
-            "a list for paying by hand needs this version on every node: finish the upgrade, and repeat the command".to_owned()
-        })?;
     }
     let has_mandate = kv.get(mandate_key(build).as_bytes()).await?.is_some();
     let absent = check(build, fact, &book, has_mandate)?;
@@ -116,14 +117,14 @@ async fn judge_check(
     Ok(Some(Booking { sentence, absent: Vec::new() }))
 }
 
-/// Refuses the entries of an export or a lapse that two treasurers have not approved.
+/// Refuses the entries of an export, an import or a lapse that two treasurers have not approved.
 async fn check_granted(kv: &dyn Kv, build: BuildId, scope: Scope) -> Result<()> {
     let mandate = records::get::<Mandate>(kv, &mandate_key(build)).await?;
     let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);
     if !grants.any(|grant| grant.scope == scope) {
         return Err(OpError::new(
             ErrorKind::Refused,
-            "that step is not approved: repeat `hongbao payout export` or `payout lapse`",
+            "that step is not approved: repeat the export, the import or the lapse",
         ));
     }
     Ok(())
@@ -150,6 +151,7 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
         Fact::Export { .. } | Fact::Omitted { .. } | Fact::BankFile(_) | Fact::Lapse { .. } => {
             return Ok(Vec::new());
         }
+        Fact::Copy { .. } | Fact::Overpaid(_) | Fact::Recalled(_) => return Ok(Vec::new()),
         Fact::Refund {} | Fact::UnnumberedFile { .. } => return refused("only a node makes that entry"),
         _ if has_mandate => {
             return refused("hongbao has begun to pay this event meanwhile: see `hongbao payout status`");
@@ -178,6 +180,9 @@ fn describe(fact: &Fact, before: Option<Way>) -> String {
         }
         Fact::Export { .. } => "begin an export".to_owned(),
         Fact::Omitted { orders, .. } => format!("leave {} orders for a later file", orders.len()),
+        Fact::Copy { number, .. } => format!("write bank file {number} again"),
+        Fact::Overpaid(it) => format!("book that order {} has paid {} yuan too much", it.order, it.fen),
+        Fact::Recalled(it) => format!("book that the {} yuan of order {} were recalled", it.fen, it.order),
         Fact::Lapse { .. } => "begin a lapse".to_owned(),
         Fact::BankFile(file) => format!("write bank file {} ({})", file.number, file.digest),
         Fact::HandList(list) => {

@@ -2,6 +2,7 @@
 
 use super::{Released, UNBOUNDED, entry, tally};
 use crate::payout::file::import::{Entry, Import, Problem};
+use crate::payout::file::overpaid::{BookedOverpayment, Overpayments};
 use crate::payout::purse::OrderState::{Paid, Refused};
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::testing::order_id;
@@ -19,8 +20,16 @@ async fn booked() -> Released {
 }
 
 async fn correct(released: &Released, entries: &[Entry<u64>]) -> Result<Import, Problem<u64>> {
+    correct_after(Overpayments::new(), released, entries).await
+}
+
+async fn correct_after(
+    known: Overpayments,
+    released: &Released,
+    entries: &[Entry<u64>],
+) -> Result<Import, Problem<u64>> {
     let mandated = released.mandated(&released.scene.kv).await.expect("begun");
-    let checked = mandated.check_correction(entries).await.expect("no faults here");
+    let checked = mandated.check_correction(entries, known).await.expect("no faults here");
     let import = checked.map_err(|mut problems| problems.remove(0).1)?;
     mandated.import(&import).await.expect("booked");
     Ok(import)
@@ -67,7 +76,32 @@ async fn money_that_was_ordered_again_is_paid_after_all_only_with_its_successor_
     let paid = || entry(2, 2, Paid, 3);
     let successor = |state| Entry { id: order_id(2, 1), ..entry(3, 2, state, 3) };
     assert_eq!(correct(&released, &[paid()]).await.err(), Some(Problem::OrderedAgain(order_id(2, 1))));
-    assert_eq!(correct(&released, &[paid(), successor(Paid)]).await.err(), Some(Problem::SpentAgain));
     correct(&released, &[paid(), successor(Refused)]).await.expect("corrected");
+    assert_eq!(released.money().await, [0, 0, 1_009, 0]);
+}
+
+#[tokio::test]
+async fn a_late_payment_whose_money_was_paid_again_is_an_entry_until_the_bank_recalls_it() {
+    let mut released = booked().await;
+    released.export(UNBOUNDED).await.expect("exported");
+    let successor = |state| Entry { id: order_id(2, 1), ..entry(3, 2, state, 3) };
+    let both = [entry(2, 2, Paid, 3), successor(Paid)];
+    let [overpayment] = correct(&released, &both).await.expect("booked").overpaid[..] else {
+        panic!("not one")
+    };
+    assert_eq!((overpayment.order, overpayment.fen.get()), (order_id(2, 0), 3));
+    assert_eq!(released.money().await, [0, 0, 1_009, 0]);
+
+    let booked = BookedOverpayment { overpayment, booked_ms: released.now, is_recalled: false };
+    released.now = released.now.plus(DAY);
+    let again = async |entries: &[Entry<u64>]| {
+        correct_after([(overpayment.order, booked)].into(), &released, entries).await
+    };
+    for repeated in [&both[..], &first_results()] {
+        assert!(again(repeated).await.expect("read").is_booked());
+    }
+    assert_eq!(again(&[successor(Refused)]).await.err(), Some(Problem::Overpaid(order_id(2, 0))));
+    let recall = Entry { paid_ms: Some(released.now), ..entry(2, 2, Refused, 3) };
+    assert_eq!(again(&[recall]).await.expect("booked").recalled, [overpayment]);
     assert_eq!(released.money().await, [0, 0, 1_009, 0]);
 }

@@ -30,6 +30,7 @@ impl Facts {
             Fact::UnnumberedFile { .. } | Fact::HandList(_) | Fact::Refund {} | Fact::Lapse { .. } => {
                 Kind::Other.with([])
             }
+            Fact::Copy { .. } | Fact::Overpaid(_) | Fact::Recalled(_) => Kind::Other.with([]),
             Fact::HandLapse { batches } => {
                 Kind::Lapse.with([Name::Amount.claimed().fen(by_hand::total(batches))])
             }
