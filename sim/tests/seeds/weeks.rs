@@ -151,6 +151,19 @@ fn held_winners_are_on_no_list_until_they_are_freed_and_the_rest_lapses() {
 }
 
 #[test]
+#[ignore = "long: a week with a restore"]
+fn advice_leads_to_a_catch_up_if_the_wallet_was_silent_at_a_restore() {
+    let summary = play("advised,snapshot,hide-payments,win-half,release,restore,win");
+    assert!(advised(&summary).contains(&"money-catch-up"), "{summary}");
+}
+
+#[test]
+#[ignore = "long: a week with a restore"]
+fn a_user_who_is_held_again_in_the_next_event_has_one_hold_before_and_after_a_restore() {
+    play("win-half,hold,hold,hold,next-event,snapshot,hold,hold,unhold,restore,release");
+}
+
+#[test]
 fn a_hold_carries_over_to_the_next_event_through_a_restore_until_it_is_lifted() {
     play("snapshot,hold,restore,next-event,win,release,unhold");
 }

@@ -23,6 +23,7 @@ const UNPAID = {
   open_orders: { who: 'nobody' },
   expired_orders: { who: 'finance', ask: 'close_orders' },
   back_end_answer: { who: 'finance', ask: 'import' },
+  catch_up: { who: 'operator' },
   reroute: { who: 'operator' },
   lapse: { who: 'finance', ask: 'lapse' },
   extension: { who: 'finance', ask: 'export' },

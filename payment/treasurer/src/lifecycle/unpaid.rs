@@ -9,7 +9,7 @@ use kvsvr::api::Kv;
 use payment::cash::Way;
 use payment::cash::by_hand::total;
 use payment::payout::settings::Settings;
-use payment::unchecked;
+use payment::{restored, unchecked};
 use ticket::id::BuildId;
 
 use super::next::Remains;
@@ -64,6 +64,13 @@ pub(super) async fn read(
             Err(error) if error.kind != ErrorKind::Denied => return Err(error),
             _ => {}
         }
+    }
+    if let Some(Wait::Payouts {
+        cause: cause @ (Unpaid::Export | Unpaid::Extension(_) | Unpaid::Lapse), ..
+    }) = &mut wait
+        && restored::read(kv, build).await?.is_some_and(|restored| restored.awaits_back_end())
+    {
+        *cause = Unpaid::CatchUp;
     }
     Ok(wait)
 }

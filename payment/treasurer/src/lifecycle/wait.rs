@@ -49,6 +49,8 @@ pub enum Unpaid {
     BackEndAnswer,
     /// The nodes no longer have the event's back end.
     Reroute,
+    /// Since a restore, the back end has not answered about some users, whom exports and lapses leave out.
+    CatchUp,
     Lapse,
     /// The deadline has passed, and payers can go on until this new one.
     #[serde(untagged, serialize_with = "name_extension")]
@@ -75,6 +77,7 @@ impl Unpaid {
             Unpaid::Export => Command::PayoutExport.with(["--out", "orders.xlsx", "--new"]),
             Unpaid::BankAnswer | Unpaid::BackEndAnswer => Command::PayoutImport.with(["result.xlsx"]),
             Unpaid::ExpiredOrders => Command::PayoutClose.into(),
+            Unpaid::CatchUp => Command::MoneyCatchUp.with(["--statement", "statement.csv"]),
             Unpaid::Reroute => Command::PayoutReroute.into(),
             Unpaid::Extension(deadline) => Command::PayoutExtend.with(["--deadline", &rfc3339(deadline)]),
             Unpaid::Lapse => Command::PayoutLapse.into(),
@@ -105,6 +108,10 @@ impl Unpaid {
             }
             Unpaid::Reroute => {
                 "The cluster no longer has their back end. Put it back, run `hongbao payout readdress` if it has only moved, or pay them by file with"
+            }
+            Unpaid::CatchUp => {
+                "Since the restore, the back end has not said what it paid to some users. Save its statement as \
+                 statement.csv, and run"
             }
             Unpaid::Extension(_) => "The deadline passed before they were paid. To let payers go on, run",
             Unpaid::Lapse => {

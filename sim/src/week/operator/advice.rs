@@ -167,6 +167,11 @@ impl Operator {
                 self.lapse_by_hand(number).boxed_local().await?
             }
             Command::PayoutLapse => drop(self.lapse(number).boxed_local().await?),
+            Command::MoneyCatchUp => {
+                self.put_wallet_back(number).boxed_local().await?;
+                self.book_statement(number).boxed_local().await?;
+                self.catch_up_unanswered(number).boxed_local().await?;
+            }
             Command::PayoutReroute => self.book_cash(number, &Booking::Reroute).boxed_local().await?,
             Command::RefundShow => {
                 if !remains.to_pay_by_hand.is_zero() || remains.held_by_hand.is_some() {

@@ -30,6 +30,14 @@ impl Operator {
         }
     }
 
+    /// Follows a catch-up's demand for the back end that has an event's orders.
+    pub(super) async fn put_wallet_back(&mut self, number: usize) -> Result<()> {
+        if self.events[number].backend == Some(Backend::Wallet) && !self.is_paid_by_cluster(number) {
+            self.switch_back_end().await?;
+        }
+        Ok(())
+    }
+
     /// Checks each event, except one whose bank has paid a file that the store lacks.
     pub(super) async fn check_restored(&self) -> Result<()> {
         for number in 0..self.events.len() {

@@ -179,6 +179,9 @@ impl Operator {
         let dir = self.attach(plan_amended(&self.disk, &base, &terms, progress, seed, &path)?);
         let treasurer = self.treasurer(&dir)?;
         self.command(async |connected| procedure(connected, &treasurer).amend(&base, None).await).await?;
+        if amendment == Amendment::MovedRows && dir.manifest.amount_fen != base.manifest.amount_fen {
+            return broken("a move between a sponsor's rows counts as further funding");
+        }
         self.push(&dir).await?;
         self.events[number].editions.push((dir, terms));
         self.note_funding(number);

@@ -110,7 +110,9 @@ impl Operator {
             return Ok(None);
         }
         let users = self.half_of(self.all_users());
-        self.carried_holds.extend(users.iter().map(|user| (*user, number)));
+        for user in &users {
+            self.carried_holds.entry(*user).or_insert(number);
+        }
         self.hold_users(number, Reach::Onward, &users).await?;
         Ok(Some(format!("users {} of event {number}", schedule::list(&users))))
     }

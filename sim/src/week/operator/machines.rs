@@ -116,7 +116,7 @@ impl Operator {
     }
 
     /// Writes a back end into `cluster.toml`, with the payers that it needs.
-    fn use_back_end(&mut self, backend: Option<Backend>) {
+    pub(super) fn use_back_end(&mut self, backend: Option<Backend>) {
         self.cluster.payout = backend.map(|backend| match backend {
             Backend::File => Settings { deadline_days: Some(DEADLINE_DAYS), ..Settings::new(Backend::File) },
             _ => self.wallet.clone(),

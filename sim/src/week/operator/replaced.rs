@@ -164,6 +164,7 @@ impl Operator {
         if !self.stale_events.contains(&number) || payments.is_empty() {
             return Ok(());
         }
+        self.put_wallet_back(number).boxed_local().await?;
         let account = self.catch_up_by_statement(number, true).boxed_local().await?;
         let written_off = account.written_off.iter().map(|sum| (sum.user_id, sum.fen.get()));
         let unbooked = account.unbooked.iter().map(|purse| (purse.user_id, purse.paid_fen.get()));

@@ -21,7 +21,7 @@ use admin::standing;
 use futures_util::FutureExt;
 use node::cluster::snapshot::{self, Later, NewDisk};
 use node::process::storage::Storage;
-use payment::payout::settings::day_of;
+use payment::payout::settings::{Backend, day_of};
 use payment::reconcile::statement::StatedPayments;
 use payment::records::{Change, RecordFolder, StoreFault};
 use payment::restored;
@@ -163,11 +163,21 @@ impl Operator {
         self.take_store_over(&old_cluster, &unchanged).boxed_local().await?;
         self.fetch_directories().boxed_local().await?;
         self.cluster.treasurers = 1;
+        // A catch-up demands the back end that has an event's orders, so the operator puts that back for it.
+        let backend = self.backend();
+        let wallet = Some(Backend::Wallet);
+        let lacks_wallet = backend != wallet && self.events.iter().any(|event| event.backend == wallet);
+        if lacks_wallet {
+            self.use_back_end(wallet);
+        }
         self.catch_up_from_store((&saved.file, unchanged), begun_ms, opens).boxed_local().await?;
         self.save().boxed_local().await?;
         self.is_restoring = false;
         self.push_kept().await?;
         self.cluster.treasurers = old_cluster.treasurers;
+        if lacks_wallet {
+            self.use_back_end(backend);
+        }
         self.restart(&self.cluster).await?;
         self.start_treasury();
         self.check_restored().boxed_local().await?;

@@ -120,6 +120,9 @@ fn state_sentence(details: &EventDetails, wait: Option<Wait>, remains: Remains, 
     if let Some(wait) = wait {
         let task = match wait {
             Wait::Payouts { cause: Unpaid::BankAnswer, .. } => " Save the bank's answer as result.xlsx.",
+            Wait::Payouts { cause: Unpaid::CatchUp, .. } => {
+                " Save the back end's statement as statement.csv."
+            }
             Wait::Payouts { cause: Unpaid::BackEndAnswer, .. } => {
                 " Look up each open order at the back end, and save the results as result.xlsx."
             }

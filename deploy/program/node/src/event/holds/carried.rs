@@ -42,9 +42,16 @@ async fn record(kv: &dyn Kv, build: BuildId, review: &Review, users: &[Login]) -
 
 /// Holds users in the builds after this one, also in future ones. It is safe to repeat.
 pub(super) async fn hold(kv: &dyn Kv, build: BuildId, review: &Review, users: &[Login]) -> Result<()> {
-    let users: Vec<Login> = undecided(kv, review, users).await?.into_iter().map(|(user, _)| user).collect();
-    record(kv, build, review, &users).await?;
-    for later in onward_from(kv, build).await?.into_iter().filter(|later| *later != build) {
+    let undecided = undecided(kv, review, users).await?;
+    let onward = onward_from(kv, build).await?;
+    // A user who is held since an earlier build has one hold, which one lifting ends.
+    let decision = |(user, stored): &(Login, Option<Carried>)| {
+        let earlier = stored.as_ref().filter(|it| it.review.hold().is_some() && !onward.contains(&it.build));
+        Carried { user: *user, build: earlier.map_or(build, |it| it.build), review: review.clone() }
+    };
+    carried::write(kv, &Vec::from_iter(undecided.iter().map(decision))).await.map_err(store_error)?;
+    let users: Vec<Login> = undecided.into_iter().map(|(user, _)| user).collect();
+    for later in onward.into_iter().filter(|later| *later != build) {
         execute(kv, &reviews_in(later, review, &users)).await?;
     }
     Ok(())

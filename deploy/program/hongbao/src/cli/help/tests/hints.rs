@@ -179,7 +179,9 @@ fn every_command_that_can_be_advised_exists() {
 fn every_wait_for_payouts_advises_a_whole_command_line() {
     use treasurer::lifecycle::wait::Unpaid::*;
     let extension = Extension(world::UnixMs(0));
-    for cause in [Payers, Paused, Held, Withdrawals, Export, BankAnswer, OpenOrders, extension, Lapse] {
+    for cause in
+        [Payers, Paused, Held, Withdrawals, Export, BankAnswer, OpenOrders, CatchUp, extension, Lapse]
+    {
         let advised = invocation(RUNNING).advise(cause.next(BUILD), Some(Path::new("my build")));
         assert!(advised.missing.is_empty(), "{advised:?}");
         assert!(
