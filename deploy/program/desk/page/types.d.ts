@@ -60,6 +60,7 @@ export interface Wish {
   as_csv?: boolean;
   number?: number;
   corrects?: boolean;
+  list?: number | null;
   entry?: { sponsor: string; reference: string; yuan: string };
 }
 
