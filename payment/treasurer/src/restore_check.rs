@@ -19,7 +19,7 @@ use world::UnixMs;
 
 use crate::release::Treasurer;
 
-/// What treasurers have of the time that a restore may have lost.
+/// The treasurers' records of the time that a restore may have lost.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
     /// The build's orders that the statements show as paid; `None` without statements.
@@ -88,7 +88,11 @@ impl Treasurer {
     }
 
     async fn check_booked(&self, paid: &BTreeMap<OrderId, Fen>) -> Result<()> {
-        let unbooked = unchecked::unbooked(&*self.money().sources().kv, paid).await.map_err(store_error)?;
+        // The cash book has these, and no purse can.
+        let overpaid = self.cash_book().await?.overpayments();
+        let mut paid = paid.clone();
+        paid.retain(|id, fen| overpaid.get(id).is_none_or(|it| it.is_recalled || it.overpayment.fen != *fen));
+        let unbooked = unchecked::unbooked(&*self.money().sources().kv, &paid).await.map_err(store_error)?;
         let Tally { count, fen } = unbooked;
         if count == 0 {
             return Ok(());

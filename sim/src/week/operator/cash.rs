@@ -122,7 +122,8 @@ impl Operator {
         let mut sent = Vec::new();
         for statement in self.read_statements(number).await?.iter().filter(|it| !it.returns.due_fen.is_zero())
         {
-            let (sponsor_id, fen) = (statement.money.sponsor_id, statement.returns.due_fen.get());
+            let sponsor_id = statement.money.sponsor_id;
+            let fen = statement.returns.due_fen.get();
             let cash = &mut self.seen(number).cash;
             cash.accounts.entry(sponsor_id).or_default().got_back += fen;
             sent.push(Transfer { sponsor_id, fen, reference: format!("T-{}", cash.transfers.len()) });

@@ -11,7 +11,7 @@ use admin::money::restored;
 use admin::security::journal;
 use admin::text::rfc3339;
 use kvsvr::api::{Compare, Kv};
-use payment::cash::by_hand::{self, FIRST_LIST, payment_name};
+use payment::cash::by_hand::{self, FIRST_LIST, HELD_MAX, payment_name};
 use payment::cash::{self, CashBook, Entry, Fact, RestoreCheck, Way, way_name};
 use payment::payout::mandate::{Mandate, Scope, mandate_key};
 use payment::unchecked;
@@ -153,6 +153,11 @@ fn check(build: BuildId, fact: &Fact, book: &CashBook, has_mandate: bool) -> Res
         }
         Fact::Copy { .. } | Fact::Overpaid(_) | Fact::Recalled(_) => return Ok(Vec::new()),
         Fact::Refund {} | Fact::UnnumberedFile { .. } => return refused("only a node makes that entry"),
+        Fact::HandList(list) if list.number < FIRST_LIST || list.held.len() > HELD_MAX => {
+            return refused(&format!(
+                "a list has a number from {FIRST_LIST} on, and holds at most {HELD_MAX} winners"
+            ));
+        }
         _ if has_mandate => {
             return refused("hongbao has begun to pay this event meanwhile: see `hongbao payout status`");
         }
