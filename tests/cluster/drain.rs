@@ -1,5 +1,6 @@
 //! `hongbao zone drain` moves all leaders out of a zone before maintenance, and users notice nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,17 +12,18 @@ use tests::{DevCluster, NODES, eventually};
 const WRITERS_PER_ZONE: usize = 4;
 
 /// The leader of each group, as b1 sees it.
-fn leaders(cluster: &DevCluster) -> Vec<String> {
+fn leaders(cluster: &DevCluster) -> BTreeMap<String, String> {
     let status = cluster.run("status -o json").json();
     let nodes = status["nodes"].as_array().expect("nodes");
     let of_b1 = nodes.iter().find(|node| node["node"] == "b1").expect("b1");
     // A node that does not answer reports nothing.
     let groups = of_b1["report"]["groups"].as_array().into_iter().flatten();
-    groups.map(|group| group["leader"].as_str().unwrap_or("nobody").to_owned()).collect()
+    let text = |field: &Value| field.as_str().unwrap_or("nobody").to_owned();
+    groups.map(|group| (text(&group["name"]), text(&group["leader"]))).collect()
 }
 
 fn led_by(cluster: &DevCluster, node: &str) -> usize {
-    leaders(cluster).iter().filter(|leader| *leader == node).count()
+    leaders(cluster).values().filter(|leader| *leader == node).count()
 }
 
 /// Drains zone a while clients write. Returns the answer of the command.
@@ -49,7 +51,7 @@ async fn drain_under_load(cluster: &DevCluster) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_zone_leads_nothing_no_request_fails_and_undrained_it_leads_again() {
     let cluster = DevCluster::up();
-    eventually("zone a leads a group", || (led_by(&cluster, "a1") > 0).then_some(()));
+    eventually("a1 leads the control group", || leaders(&cluster).remove("control").filter(|it| it == "a1"));
     let drained = drain_under_load(&cluster).await;
     assert_eq!(drained["left"], Value::Array(Vec::new()), "{drained}");
     assert!(drained["moved"].to_string().contains("control"), "{drained}");
@@ -79,7 +81,7 @@ fn a_zone_is_drained_when_all_are_there_and_hands_over_what_it_is_elected_for_al
     cluster.up_again();
     eventually("a1 leads nothing", || {
         let leaders = leaders(&cluster);
-        let led = leaders.iter().any(|leader| leader == "a1" || leader == "nobody");
+        let led = leaders.values().any(|leader| leader == "a1" || leader == "nobody");
         (!led && !leaders.is_empty()).then_some(())
     });
 }

@@ -117,11 +117,11 @@ fn told(group: GroupId, node: NodeId, step: Result<Step, ChangeError>) -> GroupS
 
 pub async fn drain(host: &Host, drained: &watch::Sender<bool>, request: &DrainRequest) -> DrainReport {
     let node = host.node();
-    let moved = Vec::new();
+    let led_before = led(&host.status());
+    let mut report = DrainReport { node, drained: request.drain, moved: Vec::new(), left: Vec::new() };
     if request.dry_run {
-        return DrainReport { node, drained: *drained.borrow(), moved, left: led(host) };
+        return DrainReport { drained: *drained.borrow(), left: led_before, ..report };
     }
-    let mut report = DrainReport { node, drained: request.drain, moved, left: Vec::new() };
     if drained.send_replace(request.drain) != request.drain {
         tracing::warn!(
             drain = request.drain,
@@ -136,9 +136,15 @@ pub async fn drain(host: &Host, drained: &watch::Sender<bool>, request: &DrainRe
     }
     let started = Instant::now();
     loop {
-        hand_over(host, &mut report.moved).await;
-        report.left = led(host);
-        if report.left.is_empty() || started.elapsed() > DRAINED_WITHIN {
+        hand_over(host).await;
+        // `keep_following` hands groups over too, so only the leaders show what has moved.
+        let groups = host.status();
+        report.left = led(&groups);
+        let ours = Vec::from_iter(groups.iter().filter(|it| led_before.contains(&group_name(it.group))));
+        let moved = ours.iter().filter_map(|it| Some(named(it.group, it.leader.filter(|to| *to != node)?)));
+        report.moved = moved.collect();
+        let is_done = report.left.is_empty() && report.moved.len() == ours.len();
+        if is_done || started.elapsed() > DRAINED_WITHIN {
             return report;
         }
         tokio::time::sleep(TRY_AGAIN_AFTER).await;
@@ -169,21 +175,18 @@ pub(crate) async fn note_rest(
 /// Keeps handing over the groups that elect this node while it `rests`. Returns when the node stops.
 pub(crate) async fn keep_following(host: Arc<Host>, mut rests: watch::Receiver<bool>) {
     while rests.wait_for(|rests| *rests).await.is_ok() {
-        if !led(&host).is_empty() {
+        if !led(&host.status()).is_empty() {
             // A handover that hangs must not hold up that of a group which is won meanwhile.
-            let _ = tokio::time::timeout(HANDED_OVER_WITHIN, hand_over(&host, &mut Vec::new())).await;
+            let _ = tokio::time::timeout(HANDED_OVER_WITHIN, hand_over(&host)).await;
         }
         tokio::time::sleep(TRY_AGAIN_AFTER).await;
     }
 }
 
-async fn hand_over(host: &Host, moved: &mut Vec<GroupMove>) {
+async fn hand_over(host: &Host) {
     for (group, to, outcome) in host.drain().await {
-        match outcome {
-            Ok(()) => moved.push(named(group, to)),
-            Err(error) => {
-                tracing::info!(%error, group = group_name(group), %to, "cannot hand over a group yet")
-            }
+        if let Err(error) = outcome {
+            tracing::info!(%error, group = group_name(group), %to, "cannot hand over a group yet");
         }
     }
 }
@@ -192,7 +195,6 @@ fn named(group: GroupId, to: NodeId) -> GroupMove {
     GroupMove { name: group_name(group), to }
 }
 
-fn led(host: &Host) -> Vec<String> {
-    let status = host.status().into_iter();
-    status.filter(|group| group.is_leader).map(|group| group_name(group.group)).collect()
+fn led(groups: &[GroupStatus]) -> Vec<String> {
+    groups.iter().filter(|group| group.is_leader).map(|group| group_name(group.group)).collect()
 }
