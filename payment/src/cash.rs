@@ -118,6 +118,9 @@ pub struct RestoreCheck {
     pub stated: Option<Tally>,
     /// The sum that they have found there as sent to the build's sponsors.
     pub transferred: Option<Fen>,
+    /// The sum of the lists that they have found there as paid by hand.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paid_by_hand: Option<Fen>,
     /// True if they go on without sufficient statements.
     pub accepts_loss: bool,
 }
@@ -418,7 +421,7 @@ mod tests {
 
     use super::*;
 
-    const SAMPLES: [&str; 11] = [
+    const SAMPLES: [&str; 12] = [
         r#"{"format":1,"booked_ms":1,"way":{"number":0,"way":"wallet"}}"#,
         r#"{"format":1,"booked_ms":2,"way":{"number":1,"way":"by_hand"}}"#,
         r#"{"format":1,"booked_ms":3,"paid_by_hand":{"fen":600}}"#,
@@ -430,6 +433,7 @@ mod tests {
         r#"{"format":1,"booked_ms":9,"copy":{"number":1,"at_ms":9}}"#,
         r#"{"format":1,"booked_ms":10,"overpaid":{"order":"hbe9b1fc57rp8k7k8lmfso3c6vbo0000","fen":120,"batch":1}}"#,
         r#"{"format":1,"booked_ms":11,"recalled":{"order":"hbe9b1fc57rp8k7k8lmfso3c6vbo0000","fen":120,"batch":1}}"#,
+        r#"{"format":1,"booked_ms":12,"checked":{"restored_ms":3,"until_ms":8,"stated":null,"transferred":0,"paid_by_hand":600,"accepts_loss":false}}"#,
     ];
 
     fn book(samples: &[&str]) -> CashBook {

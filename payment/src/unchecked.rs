@@ -44,6 +44,15 @@ pub struct Unchecked {
     pub restored_ms: UnixMs,
 }
 
+/// The side that pays a build's winners, which decides what its check needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PaidBy {
+    Orders,
+    Hand,
+    /// The event is deleted.
+    Nobody,
+}
+
 /// The reason why a check does not lift the mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortcoming {
@@ -55,6 +64,8 @@ pub enum Shortcoming {
     NoStatement,
     /// Nobody has said what the statement shows as sent to sponsors.
     NoTransfers,
+    /// Finance pays the winners, and nobody has said what it has paid.
+    NoHandPayments,
 }
 
 impl Unchecked {
@@ -68,16 +79,18 @@ impl Unchecked {
         cash::prefix(self.build) + &cash::check_name(self.restored_ms)
     }
 
-    /// Judges a check. `has_orders` is true unless finance pays the winners by hand.
-    pub fn judge(&self, check: &RestoreCheck, has_orders: bool, now: UnixMs) -> Result<(), Shortcoming> {
+    pub fn judge(&self, check: &RestoreCheck, paid_by: PaidBy, now: UnixMs) -> Result<(), Shortcoming> {
         match check {
             RestoreCheck { accepts_loss: true, .. } => Ok(()),
             _ if now < self.paid_by_ms() => Err(Shortcoming::TooEarly),
-            RestoreCheck { stated: None, .. } if has_orders => Err(Shortcoming::NoStatement),
+            RestoreCheck { stated: None, .. } if paid_by == PaidBy::Orders => Err(Shortcoming::NoStatement),
             RestoreCheck { until_ms, .. } if *until_ms < Some(self.paid_by_ms()) => {
                 Err(Shortcoming::TooShort)
             }
             RestoreCheck { transferred: None, .. } => Err(Shortcoming::NoTransfers),
+            RestoreCheck { paid_by_hand: None, .. } if paid_by == PaidBy::Hand => {
+                Err(Shortcoming::NoHandPayments)
+            }
             RestoreCheck { .. } => Ok(()),
         }
     }
@@ -152,20 +165,27 @@ mod tests {
             until_ms: Some(paid_by),
             stated: Some(Tally::default()),
             transferred: Some(Fen::ZERO),
+            paid_by_hand: None,
             accepts_loss: false,
         };
-        assert_eq!(mark().judge(&whole, true, paid_by), Ok(()));
-        assert_eq!(mark().judge(&whole, true, before), Err(Shortcoming::TooEarly));
+        assert_eq!(mark().judge(&whole, PaidBy::Orders, paid_by), Ok(()));
+        assert_eq!(mark().judge(&whole, PaidBy::Orders, before), Err(Shortcoming::TooEarly));
         for until_ms in [None, Some(before)] {
             let short = RestoreCheck { until_ms, ..whole };
-            assert_eq!(mark().judge(&short, true, paid_by), Err(Shortcoming::TooShort));
+            assert_eq!(mark().judge(&short, PaidBy::Orders, paid_by), Err(Shortcoming::TooShort));
         }
         let silent = RestoreCheck { transferred: None, ..whole };
-        assert_eq!(mark().judge(&silent, true, paid_by), Err(Shortcoming::NoTransfers));
+        assert_eq!(mark().judge(&silent, PaidBy::Orders, paid_by), Err(Shortcoming::NoTransfers));
         let by_word = RestoreCheck { stated: None, ..whole };
-        assert_eq!(mark().judge(&by_word, true, paid_by), Err(Shortcoming::NoStatement));
-        assert_eq!(mark().judge(&by_word, false, paid_by), Ok(()));
-        assert_eq!(mark().judge(&RestoreCheck { accepts_loss: true, ..by_word }, true, before), Ok(()));
+        assert_eq!(mark().judge(&by_word, PaidBy::Orders, paid_by), Err(Shortcoming::NoStatement));
+        assert_eq!(mark().judge(&by_word, PaidBy::Nobody, paid_by), Ok(()));
+        assert_eq!(mark().judge(&by_word, PaidBy::Hand, paid_by), Err(Shortcoming::NoHandPayments));
+        let with_lists = RestoreCheck { paid_by_hand: Some(Fen::ZERO), ..by_word };
+        assert_eq!(mark().judge(&with_lists, PaidBy::Hand, paid_by), Ok(()));
+        assert_eq!(
+            mark().judge(&RestoreCheck { accepts_loss: true, ..by_word }, PaidBy::Orders, before),
+            Ok(())
+        );
     }
 
     #[test]

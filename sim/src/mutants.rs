@@ -243,6 +243,7 @@ fn preset_of_cash(mutant: Mutant) -> Preset {
         M::ExportRepeats => &[ByFile, WinHalf, Release, Export, Export],
         M::DepositCountedTwice => &[Advised, LaunchTwice, WinHalf],
         M::RestoreUnchecked => &[ByFile, WinHalf, Release, RestoreStale],
+        M::HandPaymentsUnchecked => &[Advised, ByHand, WinHalf, NextEvent, Day, Day, RestoreStale],
         M::HandListHasHeld => &[Advised, ByHand, Win, Hold, Late, Advice],
         M::WayFromSettings => &[Advised, ByHand, WinHalf, Late, Advice, SwitchBackEnd],
         M::LapseAdvisedFirst => &[Advised, WinHalf, Release, Win, Late],

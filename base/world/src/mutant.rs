@@ -192,6 +192,8 @@ mutants! {
     DepositCountedTwice = "deposit-counted-twice",
     /// A restore takes its log for the newest.
     RestoreUnchecked = "restore-unchecked",
+    /// The check after a restore ignores what finance has paid by hand.
+    HandPaymentsUnchecked = "hand-payments-unchecked",
     /// After the deadline, the advice is to let all owed money lapse.
     LapseAdvisedFirst = "lapse-advised-first",
     /// A return overwrites its payment.

@@ -96,6 +96,17 @@ impl CashBook {
         self.hand_lists().next_back().filter(|list| self.hand_payment(list.number).is_none())
     }
 
+    /// Returns the number of the open list, or of the one that would follow.
+    pub fn unpaid_list_number(&self) -> u32 {
+        FIRST_LIST.saturating_add(u32::try_from(self.hand_payments().count()).unwrap_or(u32::MAX))
+    }
+
+    /// Returns true if no list is open, and some winners may be on none.
+    pub fn takes_hand_list(&self) -> bool {
+        let is_first = self.hand_lists().next().is_none() && self.paid_by_hand().is_none();
+        is_first || (self.holding_list().is_some() && self.open_hand_list().is_none())
+    }
+
     /// Returns what finance has to pay now, of this credited money.
     pub fn to_pay_by_hand(&self, credited: Fen) -> Fen {
         match self.open_hand_list() {

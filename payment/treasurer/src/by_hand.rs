@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::advice::{Command, Next};
+use admin::api::history::EventDetails;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::money::{payout, restored, store_error};
@@ -14,10 +15,12 @@ use admin::security::people::MoneyStep;
 use admin::text::local_time;
 use payment::cash::by_hand::{FIRST_LIST, HELD_MAX, HandList, LAPSE_NAME};
 use payment::cash::{CashBook, Fact, Way};
+use payment::events::Backlog;
 use payment::payout::id::PurseId;
 use payment::payout::settings::{Backend, DAY, Settings};
 use payment::payout::store;
 use payment::row::RowState;
+use payment::unchecked;
 use payment::winners::Winners;
 use ticket::id::{BatchId, UserId};
 use ticket::money::{Fen, Tally};
@@ -76,9 +79,7 @@ impl Treasurer {
     /// Books a refunded event's next list, unless one is open or nobody is left for it. It is safe to repeat.
     pub(crate) async fn list_for_hand(&self, connected: &Connected, reason: &str) -> Result<()> {
         let book = self.cash_book().await?;
-        let is_first = book.hand_lists().next().is_none() && book.paid_by_hand().is_none();
-        let may_follow = book.holding_list().is_some() && book.open_hand_list().is_none();
-        if is_first || may_follow {
+        if book.takes_hand_list() {
             let list = self.next_list(&book).await?;
             if list.held.len() > HELD_MAX {
                 let message = format!(
@@ -88,11 +89,9 @@ impl Treasurer {
                 );
                 return Err(OpError::new(ErrorKind::Refused, message));
             }
-            if list.payees.count > 0 || (is_first && !list.held.is_empty()) {
+            if list.payees.count > 0 || (list.number == FIRST_LIST && !list.held.is_empty()) {
                 self.build().begin_step(connected).await?;
-                let booked =
-                    self.money().announce(connected, MoneyStep::Book(Fact::HandList(list)), reason).await;
-                booked.map_err(|error| error.if_unknown("repeat the command, which is safe"))?;
+                self.book_list(connected, list, reason).await?;
             }
         }
         if self.cash_book().await?.open_hand_list().is_some() {
@@ -102,12 +101,59 @@ impl Treasurer {
         Ok(())
     }
 
-    /// Returns the entry which says that a list is paid.
-    pub(crate) async fn plan_paid_by_hand(&self, number: u32) -> Result<Fact> {
-        let credited = self.credited_for_hand().await?;
+    pub(crate) async fn book_list(&self, connected: &Connected, list: HandList, reason: &str) -> Result<()> {
+        let booked = self.money().announce(connected, MoneyStep::Book(Fact::HandList(list)), reason).await;
+        booked.map(drop).map_err(|error| error.if_unknown("repeat the command, which is safe"))
+    }
+
+    /// Returns the credited money of an event that finance pays by hand, once that can no longer change.
+    async fn credited_for_hand(&self, connected: &Connected) -> Result<Fen> {
+        let title = self.build().title();
+        let build = self.build().manifest.build;
+        if self.terms_in_force().await?.is_some() {
+            let message = format!("hongbao pays the winners of event {title}: see `hongbao payout status`");
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::OtherWay { build }));
+        }
+        if !self.money().is_refunded().await? && !self.awaits_only_check(connected).await? {
+            let message = format!("event {title} is not refunded, so its sums may change: finish it first");
+            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build }));
+        }
+        Ok(self.money().statement().await?.total.credited.fen)
+    }
+
+    /// Returns true if a finish has credited all winners, and has stopped because the books were restored.
+    async fn awaits_only_check(&self, connected: &Connected) -> Result<bool> {
+        let sources = self.money().sources();
+        let event = self.money().active_event().await?;
+        if !restored::is_closed_for_check(&*sources.kv, &event, connected.event().await?.now_ms).await? {
+            return Ok(false);
+        }
+        let queued = Backlog::count::<OpError>(&*sources.kv, &*sources.queue, event.build.tag()).await?;
+        let is_settled = queued.ready + queued.in_flight + queued.delayed == 0;
+        let details: EventDetails = connected.get(&format!("/v1/events/{}", event.build)).await?;
+        Ok(is_settled && details.summary.funds.pending_fen.is_zero())
+    }
+
+    /// Returns the entry which says that a list is paid, with that list if a restore has lost it.
+    pub(crate) async fn plan_paid_by_hand(
+        &self,
+        connected: &Connected,
+        number: u32,
+    ) -> Result<(Fact, Option<HandList>)> {
+        let credited = self.credited_for_hand(connected).await?;
         let book = self.cash_book().await?;
         if let Some(list) = book.hand_lists().find(|list| list.number == number) {
-            return Ok(Fact::paid_list(number, list.payees.fen));
+            return Ok((Fact::paid_list(number, list.payees.fen), None));
+        }
+        let mark = unchecked::read(&*self.money().sources().kv, self.build().manifest.build).await?;
+        if mark.is_some() && book.takes_hand_list() && number == book.unpaid_list_number() {
+            let lost = self.next_list(&book).await?;
+            if lost.payees.count == 0 {
+                let message =
+                    format!("list {number} would have no winner: first free those whom finance has paid");
+                return Err(OpError::new(ErrorKind::Refused, message));
+            }
+            return Ok((Fact::paid_list(number, lost.payees.fen), Some(lost)));
         }
         let lists = book.hand_lists().count();
         ErrorKind::NotFound
@@ -116,7 +162,7 @@ impl Treasurer {
         if held > 0 {
             return Err(self.needs_list(format!("{held} winners are held, so not all can have been paid")));
         }
-        Ok(Fact::paid_list(FIRST_LIST, credited))
+        Ok((Fact::paid_list(FIRST_LIST, credited), None))
     }
 
     fn needs_list(&self, why: String) -> OpError {
@@ -146,7 +192,8 @@ impl Treasurer {
                 OpError::new(ErrorKind::Refused, message).advising(Command::RefundShow.of(manifest.build))
             );
         }
-        let freed = self.next_list(&book).await?.payees;
+        // One treasurer books a list, so the money that lapses is added up from the winners again.
+        let HandList { payees: freed, held_fen, .. } = self.next_list(&book).await?;
         if freed.fen != Fen::ZERO {
             return Err(
                 self.needs_list(format!("{} winners were freed since list {}", freed.count, list.number))
@@ -161,6 +208,6 @@ impl Treasurer {
                 OpError::new(ErrorKind::Refused, message).because(Reason::BeforeDeadline { until_ms })
             );
         }
-        Ok(Fact::HandLapse { batches: list.held_fen.clone() })
+        Ok(Fact::HandLapse { batches: held_fen })
     }
 }

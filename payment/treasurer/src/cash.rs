@@ -13,11 +13,11 @@ use admin::money::{payout, restored};
 use admin::retry::rereading;
 use admin::security::people::MoneyStep;
 use kvsvr::api::Kv;
+use payment::cash::by_hand::HandList;
 use payment::cash::{CashBook, Entry, Fact, Way};
 use payment::deletion;
 use serde::{Deserialize, Serialize};
 use ticket::control::{FORMAT, decode, encode};
-use ticket::money::Fen;
 
 use crate::balances::SponsorBooking;
 use crate::build::BuildDir;
@@ -60,6 +60,14 @@ pub struct BookingPlan {
     pub is_new: bool,
     /// True for the way of payouts that have begun. It is changed in their terms, and not in the book.
     pub revises_terms: bool,
+    /// The list that a payment by hand is for, if a restore has lost it. It is booked first.
+    lost_list: Option<HandList>,
+}
+
+impl BookingPlan {
+    fn new(fact: Fact, is_new: bool) -> BookingPlan {
+        BookingPlan { fact, is_new, revises_terms: false, lost_list: None }
+    }
 }
 
 /// Reads the cash book of a build from the cluster or an archive, with the entries that only its records have.
@@ -119,22 +127,23 @@ impl Treasurer {
         restored::check_caught_up(kv, build).await?;
         if let Booking::OfSponsor { sponsor_id, booking, reference } = booking {
             let (fact, is_new) = self.plan_for_sponsor(*sponsor_id, *booking, reference).await?;
-            return Ok(BookingPlan { fact, is_new, revises_terms: false });
+            return Ok(BookingPlan::new(fact, is_new));
         }
         if let Booking::Check(evidence) = booking {
             let (fact, is_new) = self.plan_check(connected, evidence).await?;
-            return Ok(BookingPlan { fact, is_new, revises_terms: false });
+            return Ok(BookingPlan::new(fact, is_new));
         }
         self.money().active_event().await?;
         let in_cluster = CashBook::read(kv, build).await?;
         if matches!(booking, Booking::Reroute) {
             return self.plan_reroute(connected, &in_cluster, &self.cash_book().await?).await;
         }
-        let fact = match booking {
-            Booking::PaidByHand { list } => self.plan_paid_by_hand(*list).await?,
-            _ => self.plan_hand_lapse(connected).await?,
+        let (fact, lost_list) = match booking {
+            Booking::PaidByHand { list } => self.plan_paid_by_hand(connected, *list).await?,
+            _ => (self.plan_hand_lapse(connected).await?, None),
         };
-        Ok(BookingPlan { is_new: in_cluster.get(&fact.name()).is_none(), fact, revises_terms: false })
+        let is_new = in_cluster.get(&fact.name()).is_none();
+        Ok(BookingPlan { lost_list, ..BookingPlan::new(fact, is_new) })
     }
 
     async fn plan_reroute(
@@ -147,7 +156,7 @@ impl Treasurer {
         if self.terms_in_force().await?.is_some() {
             let RevisionPlan { before, after } = self.plan_revision(connected, &Revision::Way).await?;
             let fact = Fact::Way { number, way: Way::Through(after.backend) };
-            return Ok(BookingPlan { fact, is_new: before != after, revises_terms: true });
+            return Ok(BookingPlan { revises_terms: true, ..BookingPlan::new(fact, before != after) });
         }
         if book.paid_by_hand().is_some() {
             let message = format!(
@@ -158,35 +167,7 @@ impl Treasurer {
             return Err(OpError::new(ErrorKind::Refused, message).because(Reason::OtherWay { build }));
         }
         let way = Way::of(payout::report(connected).await?.backend);
-        Ok(BookingPlan {
-            fact: Fact::Way { number, way },
-            is_new: in_cluster.way() != Some(way),
-            revises_terms: false,
-        })
-    }
-
-    /// Returns the credited money of an event that finance pays by hand.
-    pub(crate) async fn credited_for_hand(&self) -> Result<Fen> {
-        let title = self.build().title();
-        if self.terms_in_force().await?.is_some() {
-            let message = format!("hongbao pays the winners of event {title}: see `hongbao payout status`");
-            let build = self.build().manifest.build;
-            return Err(OpError::new(ErrorKind::Refused, message).because(Reason::OtherWay { build }));
-        }
-        self.check_refunded().await?;
-        Ok(self.money().statement().await?.total.credited.fen)
-    }
-
-    async fn check_refunded(&self) -> Result<()> {
-        if self.money().is_refunded().await? {
-            return Ok(());
-        }
-        let message = format!(
-            "event {} is not refunded, so its sums may change: finish it first",
-            self.build().title()
-        );
-        let build = self.build().manifest.build;
-        Err(OpError::new(ErrorKind::Refused, message).because(Reason::EventNotEnded { build }))
+        Ok(BookingPlan::new(Fact::Way { number, way }, in_cluster.way() != Some(way)))
     }
 
     /// Adds the planned entry. `Refused` until a second treasurer has approved it. It is safe to repeat.
@@ -195,6 +176,9 @@ impl Treasurer {
             return self.revise(connected, &Revision::Way, reason).await.map(drop);
         }
         let work = async {
+            if let Some(list) = &plan.lost_list {
+                self.book_list(connected, list.clone(), reason).await?;
+            }
             if plan.is_new {
                 let booked =
                     self.money().announce(connected, MoneyStep::Book(plan.fact.clone()), reason).await;

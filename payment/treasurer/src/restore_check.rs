@@ -16,6 +16,7 @@ use payment::payout::id::OrderId;
 use payment::unchecked;
 use ticket::money::{Fen, Tally};
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
 use crate::release::Treasurer;
 
@@ -28,6 +29,8 @@ pub struct Evidence {
     pub has_account: bool,
     /// The sum of the build's refunds that the bank has sent.
     pub transferred: Option<Fen>,
+    /// The sum of the lists that finance has paid by hand.
+    pub paid_by_hand: Option<Fen>,
     /// The time from which the statements are complete, if that is known.
     pub from_ms: Option<UnixMs>,
     pub until_ms: Option<UnixMs>,
@@ -46,13 +49,19 @@ impl Treasurer {
         let build = self.build().manifest.build;
         let never = format!("event {} was not restored, so nothing is to be checked", self.build().title());
         let mark = unchecked::last(kv, build).await?.context(ErrorKind::NotFound, never)?;
-        let &Evidence { from_ms, until_ms, transferred, accepts_loss, .. } = evidence;
+        let &Evidence { from_ms, until_ms, transferred, paid_by_hand, accepts_loss, .. } = evidence;
         let total = |paid: &BTreeMap<OrderId, Fen>| {
             paid.values().fold(Tally::default(), |sum, fen| sum.plus(Tally::one(*fen)))
         };
         let stated = evidence.paid.as_ref().filter(|_| evidence.has_account).map(total);
-        let check =
-            RestoreCheck { restored_ms: mark.restored_ms, until_ms, stated, transferred, accepts_loss };
+        let check = RestoreCheck {
+            restored_ms: mark.restored_ms,
+            until_ms,
+            stated,
+            transferred,
+            paid_by_hand,
+            accepts_loss,
+        };
         if unchecked::read(kv, build).await?.is_none() {
             return Ok((Fact::Checked(check), false));
         }
@@ -61,6 +70,9 @@ impl Treasurer {
         }
         if let Some(sent) = transferred {
             self.check_transferred(sent).await?;
+        }
+        if let Some(paid) = paid_by_hand.filter(|_| !armed(Mutant::HandPaymentsUnchecked)) {
+            self.check_paid_by_hand(paid).await?;
         }
         restored::judge_check(kv, &mark, &check, payout::report(connected).await?.now_ms).await?;
         if let Some(from_ms) = from_ms.filter(|from_ms| mark.since_ms < *from_ms && !accepts_loss) {
@@ -85,6 +97,32 @@ impl Treasurer {
                  show --build DIR`, and book each missing transfer with `hongbao refund transferred`"
             )
         })
+    }
+
+    async fn check_paid_by_hand(&self, paid: Fen) -> Result<()> {
+        let book = self.cash_book().await?;
+        let booked = book.paid_by_hand().unwrap_or_default();
+        let sums = format!("finance has paid {paid} yuan by hand, and the books have {booked} yuan");
+        let Some(fen) = paid.checked_sub(booked) else {
+            let message = format!("{sums}: add up the whole lists, also those from before the snapshot");
+            return Err(OpError::new(ErrorKind::Refused, message));
+        };
+        if fen.is_zero() {
+            return Ok(());
+        }
+        let prepare = match book.open_hand_list() {
+            Some(_) => "",
+            None => {
+                "Run `hongbao event finish --build DIR --out closing`, which credits the winners and stops before the \
+                 refund. Hold the winners whom finance has left out, and free those whom it has paid.\n"
+            }
+        };
+        let message = format!(
+            "{sums}, so a finish would list the other {fen} yuan again.\n{prepare}Compare the sum of `hongbao payout \
+             by-hand --list {} --build DIR --dry-run`, and book it. Then repeat this command.",
+            book.unpaid_list_number()
+        );
+        Err(OpError::new(ErrorKind::Refused, message).because(Reason::PaymentsUnbooked { count: 1, fen }))
     }
 
     async fn check_booked(&self, paid: &BTreeMap<OrderId, Fen>) -> Result<()> {

@@ -21,6 +21,8 @@ pub struct SeenCash {
     pub transfers: Vec<Transfer>,
     /// The numbers of the lists that finance has paid by hand.
     pub paid_lists: BTreeSet<u32>,
+    /// A paid list whose entry the stale copy of the store lacks. Finance has booked it, and so would pay it again.
+    pub forgotten_list: Option<u32>,
     /// True once the advice has led to the event's deletion.
     pub has_ended: bool,
 }

@@ -152,6 +152,13 @@ fn held_winners_are_on_no_list_until_they_are_freed_and_the_rest_lapses() {
 
 #[test]
 #[ignore = "long: a week with a restore"]
+fn a_payment_by_hand_that_a_stale_copy_lacks_is_not_made_again() {
+    let summary = play("advised,by-hand,win-half,next-event,day,day,restore-stale");
+    assert_eq!(summary["faults"]["checked-by-hand"], 1, "{summary}");
+}
+
+#[test]
+#[ignore = "long: a week with a restore"]
 fn advice_leads_to_a_catch_up_if_the_wallet_was_silent_at_a_restore() {
     let summary = play("advised,snapshot,hide-payments,win-half,release,restore,win");
     assert!(advised(&summary).contains(&"money-catch-up"), "{summary}");

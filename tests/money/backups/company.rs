@@ -55,6 +55,8 @@ pub enum BackEnd {
     EmbeddedWallet,
     OutsideWallet,
     BankFiles,
+    /// Finance pays by hand.
+    Missing,
 }
 
 pub struct Company {
@@ -78,7 +80,10 @@ impl Company {
         let store = home.path().join("store");
         let company = Company::start(home, back_end, &["--backup", path(&store)]);
         company.put_key_into_safe();
-        company.await_no_notice();
+        // The lack of a back end is a notice.
+        if back_end != BackEnd::Missing {
+            company.await_no_notice();
+        }
         company
     }
 
@@ -117,7 +122,7 @@ impl Company {
         }
         let mut words: Vec<&str> = line.split(' ').collect();
         words.extend(options);
-        words.extend((back_end == BackEnd::BankFiles).then_some("--no-payouts"));
+        words.extend(matches!(back_end, BackEnd::BankFiles | BackEnd::Missing).then_some("--no-payouts"));
         let mut cluster = DevCluster::up_in(tempfile::tempdir().expect("a directory"), &words);
         if back_end == BackEnd::BankFiles {
             cluster.reconfigure("[[node]]", "[payout]\nbackend = \"file\"\n\n[[node]]");

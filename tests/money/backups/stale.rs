@@ -1,10 +1,11 @@
-//! A restore from a copy of the store that lacks the last bank file and transfer pays neither again.
+//! A restore from a copy of the store that lacks the last bank file, transfer or list pays none of them again.
 
 use std::fs;
 use std::time::Duration;
 
 use admin::text::rfc3339;
 use tests::{LIBFAKETIME, Ran, eventually, run};
+use ticket::money::Fen;
 use world::Clock;
 use world::clock::SystemClock;
 
@@ -13,6 +14,7 @@ use super::files::copy;
 
 const CHECK: &str = "money check --build BUILD --yes -o json";
 const TRANSFER: &str = "refund transferred --build BUILD --sponsor 1 --yuan 1000 --reference T-1 --yes";
+const RESTORED: &str = "--accept incomplete --reason restored";
 const EXPORT: &str = "payout export --build BUILD --new --out again.csv --yes -o json";
 
 /// Runs a command line four days from now, until it no longer has to wait.
@@ -22,6 +24,25 @@ fn later(company: &Company, line: &str) -> Ran {
         command.env("LD_PRELOAD", LIBFAKETIME).env("FAKETIME", "+4d").env("DONT_FAKE_MONOTONIC", "1");
         Some(run(&mut command)).filter(|ran| !company.is_to_be_repeated(ran))
     })
+}
+
+fn statement_until() -> String {
+    format!("--statement-until {}", rfc3339(SystemClock::default().now().plus(Duration::from_hours(90))))
+}
+
+fn copy_store(company: &Company) {
+    company.save_snapshot();
+    company.end_treasury("TERM");
+    copy(&company.file("store"), &company.file("copy"));
+}
+
+fn restore_from_copy(company: &mut Company) {
+    company.lose_the_rest();
+    fs::remove_dir_all(company.file("store")).expect("deleted");
+    let (into, restored) =
+        company.restore_into_new_dir(company.bare_command("backup restore --from HOME/copy"));
+    restored.expect(0);
+    company.start_restored(into);
 }
 
 /// Writes the bank's statement of the account, which has paid the exported order.
@@ -42,19 +63,12 @@ fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once(
     company.insists(LAUNCH).expect(0);
     let paid_fen = company.win("mei");
     company.release("build");
-    company.save_snapshot();
-    company.end_treasury("TERM");
-    copy(&company.file("store"), &company.file("copy"));
+    copy_store(&company);
     company.pay_by_bank("build", "mei");
     let refunded_fen = company.json(FINISH)["totals"]["refunded_fen"].as_u64().expect("fen");
     company.insists(TRANSFER).expect(0);
-    company.lose_the_rest();
-    fs::remove_dir_all(company.file("store")).expect("deleted");
 
-    let (into, restored) =
-        company.restore_into_new_dir(company.bare_command("backup restore --from HOME/copy"));
-    restored.expect(0);
-    company.start_restored(into);
+    restore_from_copy(&mut company);
     company.insists(RESUME_PAYOUTS).expect(0);
     company.insists(EXPORT).fails(REFUSED, "unchecked");
     company.insists("refund run --build BUILD --yes -o json").fails(REFUSED, "unchecked");
@@ -69,21 +83,54 @@ fn money_waits_for_a_statement_that_reaches_past_the_banks_time_and_leaves_once(
     company.insists(&whole).says(REFUSED, &["the books have 0.00 yuan"]);
     company.insists(TRANSFER).expect(0);
     company.insists(&whole).fails(REFUSED, "unchecked").says(REFUSED, &["may still be paying"]);
-    company
-        .insists(&format!("{FINISH} --accept incomplete --reason restored -o json"))
-        .fails(REFUSED, "unchecked");
+    company.insists(&format!("{FINISH} {RESTORED} -o json")).fails(REFUSED, "unchecked");
 
     company.cluster.run("dev down").expect(0);
     later(&company, "dev up").expect(0);
-    let until =
-        format!("--statement-until {}", rfc3339(SystemClock::default().now().plus(Duration::from_hours(90))));
+    let until = statement_until();
     later(&company, &format!("{with_results} {until}")).says(REFUSED, &["results are not enough"]);
     later(&company, &whole).says(REFUSED, &["have to reach"]);
     later(&company, &format!("{with_account} {until}")).says(REFUSED, &["--transferred"]);
     later(&company, &format!("{whole} {until}")).expect(0);
     assert_eq!(later(&company, EXPORT).expect(0).json()["listed"]["count"], 0);
-    later(&company, &format!("{FINISH} --accept incomplete --reason restored")).expect(0);
+    later(&company, &format!("{FINISH} {RESTORED}")).expect(0);
     let shown = later(&company, "refund show --build BUILD -o json").expect(0).json();
     assert_eq!(shown["total"]["payouts"]["paid_fen"], paid_fen, "{shown}");
     assert_eq!(shown["sponsors"][0]["due_fen"], refunded_fen - 100_000, "{shown}");
+}
+
+#[test]
+#[ignore = "long: two clusters in turn"]
+fn a_list_that_finance_has_paid_by_hand_is_booked_before_the_check_and_not_offered_again() {
+    const PAID: &str = "payout by-hand --build BUILD --yes -o json";
+    let mut company = Company::with_store(BackEnd::Missing);
+    company.insists(LAUNCH).expect(0);
+    let paid_fen = company.win("mei");
+    company.win("bot");
+    company.await_logged_open("mei");
+    company.await_logged_open("bot");
+    copy_store(&company);
+    company.hold("bot");
+    company.insists(FINISH).says(0, &["pay-by-hand-1.xlsx"]);
+    company.insists(PAID).expect(0);
+    fs::remove_dir_all(company.file("desk/closing")).expect("deleted");
+
+    restore_from_copy(&mut company);
+    company.cluster.run("dev down").expect(0);
+    later(&company, "dev up").expect(0);
+    let without_sum = format!("{CHECK} --transferred 0 {}", statement_until());
+    later(&company, &without_sum).says(REFUSED, &["--paid-by-hand"]);
+    let check = format!("{without_sum} --paid-by-hand {}", Fen::new(paid_fen));
+    later(&company, &check).fails(REFUSED, "payments_unbooked");
+    later(&company, PAID).fails(REFUSED, "event_not_ended");
+    later(&company, &format!("{FINISH} {RESTORED} -o json")).fails(REFUSED, "unchecked");
+    later(&company, "payout hold bot --build BUILD --reason bot --yes").expect(0);
+    assert_eq!(later(&company, PAID).expect(0).json()["entry"]["paid_by_hand"]["fen"], paid_fen);
+    later(&company, "resume --build BUILD --yes").says(REFUSED, &["no winner can be added"]);
+    later(&company, &format!("{without_sum} --paid-by-hand 0")).says(REFUSED, &["whole lists"]);
+    later(&company, &check).expect(0);
+
+    later(&company, &format!("{FINISH} {RESTORED}")).expect(0);
+    assert!(company.file("desk/closing/winners.xlsx").exists());
+    assert!(!company.file("desk/closing/pay-by-hand-1.xlsx").exists());
 }

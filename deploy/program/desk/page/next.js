@@ -24,6 +24,7 @@ const UNPAID = {
   expired_orders: { who: 'finance', ask: 'close_orders' },
   back_end_answer: { who: 'finance', ask: 'import' },
   catch_up: { who: 'operator' },
+  check: { who: 'operator' },
   reroute: { who: 'operator' },
   lapse: { who: 'finance', ask: 'lapse' },
   extension: { who: 'finance', ask: 'export' },

@@ -79,6 +79,8 @@ export const MONEY_WORDS = {
   'next.unpaid.reroute.detail': ['The cluster no longer has that provider. An operator has to put it back, or change the event to bank files.', '集群已不再连接该付款渠道。请运维恢复渠道，或把本活动改为银行代发。'],
   'next.unpaid.catch_up': ['{0} waits for the payment channel’s statement', '有 {0} 需要先核对渠道对账单'],
   'next.unpaid.catch_up.detail': ['Since the restore, it is not known what some winners were paid. Give an operator the statement.', '从备份恢复后，部分用户的付款情况尚不明确。请把渠道对账单交给运维补账。'],
+  'next.unpaid.check': ['{0} waits for the check of the restored books', '有 {0} 需要先核对恢复后的账目'],
+  'next.unpaid.check.detail': ['The books were restored from a backup, and may lack a bank file. Give an operator the statement of the paying account.', '账目已从备份恢复，可能缺少部分付款文件。请把付款账户的对账单交给运维核对。'],
   'next.unpaid.lapse': ['{0} could not be paid by the deadline', '有 {0} 到截止时间仍无法支付'],
   'next.unpaid.lapse.detail': ['Its winners are on hold, were refused, or won too little for a payment. Unless the bank can pay them, let the money lapse to the sponsors.', '这些用户被暂缓、付款被拒，或金额过小。如果也无法通过银行代发，请申请作废，款项退回赞助商。'],
   'next.unpaid.extension': ['The deadline has passed, and {0} is unpaid', '已过付款截止时间，还有 {0} 未付'],

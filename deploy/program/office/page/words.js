@@ -258,6 +258,7 @@ export const WORDS = {
   'figure.sponsor': ['Sponsor', '赞助商'],
   'figure.stated_until': ['Statements read until', '已核对的对账单截至'],
   'figure.transferred': ['Sent to sponsors, by the bank’s statement', '银行对账单上已退给赞助商的金额'],
+  'figure.paid_by_hand': ['Paid to winners by hand, by the bank’s statement', '银行对账单上已手工付给中奖者的金额'],
   'figure.amount': ['Amount', '金额'],
   'figure.reference': ['Reference', '凭证号'],
   'figure.bank_reference': ['The bank’s number of the transfer', '银行流水号'],

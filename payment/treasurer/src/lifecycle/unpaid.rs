@@ -72,6 +72,11 @@ pub(super) async fn read(
     {
         *cause = Unpaid::CatchUp;
     }
+    if let Some(Wait::Payouts { cause: cause @ (Unpaid::Export | Unpaid::Lapse), .. }) = &mut wait
+        && unchecked::read(kv, build).await?.is_some()
+    {
+        *cause = Unpaid::Check;
+    }
     Ok(wait)
 }
 

@@ -51,6 +51,8 @@ pub enum Unpaid {
     Reroute,
     /// Since a restore, the back end has not answered about some users, whom exports and lapses leave out.
     CatchUp,
+    /// The books were restored, and nothing is exported or lapses before their check.
+    Check,
     Lapse,
     /// The deadline has passed, and payers can go on until this new one.
     #[serde(untagged, serialize_with = "name_extension")]
@@ -78,6 +80,7 @@ impl Unpaid {
             Unpaid::BankAnswer | Unpaid::BackEndAnswer => Command::PayoutImport.with(["result.xlsx"]),
             Unpaid::ExpiredOrders => Command::PayoutClose.into(),
             Unpaid::CatchUp => Command::MoneyCatchUp.with(["--statement", "statement.csv"]),
+            Unpaid::Check => Command::MoneyCheck.into(),
             Unpaid::Reroute => Command::PayoutReroute.into(),
             Unpaid::Extension(deadline) => Command::PayoutExtend.with(["--deadline", &rfc3339(deadline)]),
             Unpaid::Lapse => Command::PayoutLapse.into(),
@@ -112,6 +115,9 @@ impl Unpaid {
             Unpaid::CatchUp => {
                 "Since the restore, the back end has not said what it paid to some users. Save its statement as \
                  statement.csv, and run"
+            }
+            Unpaid::Check => {
+                "The books were restored, and may lack a bank file. To compare them with a statement, run"
             }
             Unpaid::Extension(_) => "The deadline passed before they were paid. To let payers go on, run",
             Unpaid::Lapse => {

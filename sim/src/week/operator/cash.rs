@@ -100,7 +100,8 @@ impl Operator {
             None => Ok(None),
         };
         let Some((list, payees)) = self.export_with(number, read).await? else { return Ok(()) };
-        if !self.seen(number).cash.paid_lists.insert(list) {
+        let is_forgotten = self.seen(number).cash.forgotten_list.take() == Some(list);
+        if !self.seen(number).cash.paid_lists.insert(list) && !is_forgotten {
             return Ok(());
         }
         for (user, fen) in payees {

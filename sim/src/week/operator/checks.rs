@@ -38,7 +38,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Checks each event, except one whose bank has paid a file that the store lacks.
+    /// Checks each event, except those whose bank has paid a file or a list that the store lacks.
     pub(super) async fn check_restored(&self) -> Result<()> {
         for number in 0..self.events.len() {
             if self.mark(number).await?.is_none() || self.lost_file_of == Some(number) {
@@ -47,6 +47,9 @@ impl Operator {
             let transfers = self.seen(number).cash.transfers.clone();
             for transfer in &transfers {
                 self.book_transfer(number, transfer).await?;
+            }
+            if self.seen(number).cash.forgotten_list.is_some() {
+                continue;
             }
             match self.book_cash(number, &Booking::Check(Evidence::default())).await {
                 Err(refusal) if matches!(refusal.reason(), Some(Reason::Unchecked { .. })) => {}
@@ -62,6 +65,44 @@ impl Operator {
         self.book_cash(number, &Booking::Check(Evidence { accepts_loss: true, ..Evidence::default() })).await
     }
 
+    /// Books the payment of the open list, if finance has paid that.
+    pub(super) async fn book_and_forget_list(&self, number: usize) -> Result<()> {
+        let treasurer = self.treasurer(self.dir(number))?;
+        let book = self.command(async |_| treasurer.cash_book().await).await?;
+        let open = book.open_hand_list().filter(|list| !list.payees.fen.is_zero()).map(|list| list.number);
+        let Some(list) = open.filter(|list| self.seen(number).cash.paid_lists.contains(list)) else {
+            return Ok(());
+        };
+        self.book_cash(number, &Booking::PaidByHand { list }).await?;
+        self.seen(number).cash.forgotten_list = Some(list);
+        Ok(())
+    }
+
+    /// Checks an event whose payment by hand is lost, and books that only if the check asks for it.
+    pub(super) async fn check_paid_by_hand(&self, number: usize) -> Result<()> {
+        let Some(list) = self.seen(number).cash.forgotten_list else { return Ok(()) };
+        let Some(mark) = self.mark(number).await? else { return Ok(()) };
+        skip_to(mark.paid_by_ms().plus(HOUR)).await;
+        let mut payments = self.outside().history.payments.clone();
+        payments.retain(|paid| paid.by == PaidBy::Hand && paid.id.purse.tag == mark.build.tag());
+        let paid_by_hand = Some(Fen::new(payments.iter().map(|paid| paid.fen).sum()));
+        let check = Booking::Check(Evidence { paid_by_hand, ..self.read_until_now(number) });
+        match self.book_cash(number, &check).await {
+            Err(refusal) if matches!(refusal.reason(), Some(Reason::PaymentsUnbooked { .. })) => {}
+            checked => return checked,
+        }
+        self.book_cash(number, &Booking::PaidByHand { list }).await?;
+        self.seen(number).cash.forgotten_list = None;
+        self.shared.state.happened("checked-by-hand");
+        self.book_cash(number, &check).await
+    }
+
+    /// Returns what the bank's statement says of an event's refunds.
+    fn read_until_now(&self, number: usize) -> Evidence {
+        let sent = self.seen(number).cash.transfers.iter().map(|transfer| transfer.fen).sum();
+        Evidence { transferred: Some(Fen::new(sent)), until_ms: Some(now()), ..Evidence::default() }
+    }
+
     /// Tries to export at once. Then waits for the bank's statement, and books it if the check asks for that.
     pub(super) async fn check_by_statement(&mut self, number: usize) -> Result<()> {
         self.release(number, None).boxed_local().await?;
@@ -72,16 +113,7 @@ impl Operator {
         let mut payments = self.outside().history.payments.clone();
         payments.retain(|paid| self.is_stated(number, paid) && paid.id.purse.tag == mark.build.tag());
         let paid = Some(payments.iter().map(|paid| (paid.id, Fen::new(paid.fen))).collect());
-        let transferred =
-            Some(Fen::new(self.seen(number).cash.transfers.iter().map(|transfer| transfer.fen).sum()));
-        let until_ms = Some(now());
-        let check = Booking::Check(Evidence {
-            paid,
-            has_account: true,
-            transferred,
-            until_ms,
-            ..Evidence::default()
-        });
+        let check = Booking::Check(Evidence { paid, has_account: true, ..self.read_until_now(number) });
         for is_booked in [false, true] {
             match self.book_cash(number, &check).await {
                 Err(refusal) if matches!(refusal.reason(), Some(Reason::PaymentsUnbooked { .. })) => {}

@@ -132,10 +132,14 @@ impl Operator {
             self.events[number].answers.clear();
         }
         for earlier in finished {
+            self.book_and_forget_list(earlier).boxed_local().await?;
             self.transfer_refunds(earlier).boxed_local().await?;
         }
         self.stale_events.insert(number);
         let restored = self.restore_from(Some(copy), Choice::Kept, Opens::AfterCatchUp).boxed_local().await?;
+        for earlier in self.before(Phase::Deleted) {
+            self.check_paid_by_hand(earlier).boxed_local().await?;
+        }
         match self.lost_file_of.take() {
             Some(_) => self.check_by_statement(number).boxed_local().await?,
             None => self.book_statement(number).boxed_local().await?,

@@ -10,10 +10,12 @@ use std::collections::BTreeSet;
 use access::records;
 use kvsvr::api::Kv;
 use payment::cash::{CashBook, RestoreCheck, Way};
+use payment::deletion;
 use payment::payout::mandate::mandate_key;
 use payment::restored::{self, Restored};
-use payment::unchecked::{self, Shortcoming, Unchecked};
+use payment::unchecked::{self, PaidBy, Shortcoming, Unchecked};
 use serde::{Deserialize, Serialize};
+use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
 use world::UnixMs;
 
@@ -70,11 +72,17 @@ pub fn advice_for(mark: &Unchecked) -> Next {
     Next { not_before_ms: Some(mark.paid_by_ms()), ..Command::MoneyCheck.of(mark.build) }
 }
 
+async fn payer_of(kv: &dyn Kv, build: BuildId) -> Result<PaidBy> {
+    let has_mandate = kv.get(mandate_key(build).as_bytes()).await?.is_some();
+    if has_mandate || matches!(CashBook::read(kv, build).await?.way(), Some(Way::Through(_))) {
+        return Ok(PaidBy::Orders);
+    }
+    Ok(if deletion::read(kv, build).await?.is_some() { PaidBy::Nobody } else { PaidBy::Hand })
+}
+
 /// Refuses a check that does not lift a build's mark.
 pub async fn judge_check(kv: &dyn Kv, mark: &Unchecked, check: &RestoreCheck, now: UnixMs) -> Result<()> {
-    let has_orders = kv.get(mandate_key(mark.build).as_bytes()).await?.is_some()
-        || matches!(CashBook::read(kv, mark.build).await?.way(), Some(Way::Through(_)));
-    let Err(shortcoming) = mark.judge(check, has_orders, now) else { return Ok(()) };
+    let Err(shortcoming) = mark.judge(check, payer_of(kv, mark.build).await?, now) else { return Ok(()) };
     let [since, paid_by] = [mark.since_ms, mark.paid_by_ms()].map(rfc3339);
     let what = match shortcoming {
         Shortcoming::TooEarly => {
@@ -95,6 +103,10 @@ pub async fn judge_check(kv: &dyn Kv, mark: &Unchecked, check: &RestoreCheck, no
             "add up all refunds of this event that the bank has sent to sponsors, and give that sum as --transferred, also if it is 0"
                 .to_owned()
         }
+        Shortcoming::NoHandPayments => {
+            "finance pays this event's winners: add up all lists that it has paid, and give that sum as --paid-by-hand, also if it is 0"
+                .to_owned()
+        }
     };
     let message = format!(
         "{what}.\nIf finance knows that the books lack no file and no transfer, add --accept-loss and your reason as \
@@ -103,12 +115,23 @@ pub async fn judge_check(kv: &dyn Kv, mark: &Unchecked, check: &RestoreCheck, no
     Err(OpError::new(ErrorKind::Refused, message).because(reason_of(mark)))
 }
 
-/// Refuses to resume an event that a restore still holds.
-pub async fn check_may_resume(kv: &dyn Kv, build: BuildId) -> Result<()> {
-    match restored::read(kv, build).await?.filter(Restored::holds_event) {
-        Some(stopped) => Err(refusal(kv, &stopped).await),
-        None => Ok(()),
+/// Returns true if an event's opens are over, and its refund waits for a check. The payments by hand that the
+/// restore has lost are booked in this state, because the check needs them.
+pub async fn is_closed_for_check(kv: &dyn Kv, event: &EventRecord, now: UnixMs) -> Result<bool> {
+    let is_over = event.state == EventState::Closed && !event.accepts_opens(now);
+    Ok(is_over && unchecked::read(kv, event.build).await?.is_some())
+}
+
+/// Refuses to resume an event that a restore still holds, or whose lost payments by hand are booked again.
+pub async fn check_may_resume(kv: &dyn Kv, event: &EventRecord) -> Result<()> {
+    if let Some(stopped) = restored::read(kv, event.build).await?.filter(Restored::holds_event) {
+        return Err(refusal(kv, &stopped).await);
     }
+    if event.state != EventState::Ended && CashBook::read(kv, event.build).await?.is_handed_over() {
+        let message = "finance has this event's winners for paying by hand, so no winner can be added: launch another event";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
 }
 
 async fn refusal(kv: &dyn Kv, restored: &Restored) -> OpError {

@@ -327,6 +327,8 @@ pub enum FigureName {
     StatedUntil,
     /// The refunds that those statements show as sent to sponsors.
     Transferred,
+    /// The lists that those statements show as paid by hand.
+    PaidByHand,
     /// A figure of a later version.
     #[default]
     #[serde(other)]

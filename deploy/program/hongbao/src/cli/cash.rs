@@ -84,6 +84,9 @@ pub struct CheckArgs {
     /// Sum of all refunds of this event that the bank has sent to sponsors, by its statement
     #[arg(long, value_name = "YUAN", value_parser = Fen::parse_yuan)]
     transferred: Option<Fen>,
+    /// Sum of all lists of this event that finance has paid by hand, by the bank's statement
+    #[arg(long, value_name = "YUAN", value_parser = Fen::parse_yuan)]
+    paid_by_hand: Option<Fen>,
     /// Go on without statements that reach far enough. What the books lack is then paid again
     #[arg(long, requires = "reason")]
     accept_loss: bool,
@@ -99,6 +102,7 @@ impl CheckArgs {
             statement_until,
             profile,
             transferred,
+            paid_by_hand,
             accept_loss,
             booking,
         } = self;
@@ -116,6 +120,7 @@ impl CheckArgs {
                 paid,
                 has_account,
                 transferred,
+                paid_by_hand,
                 from_ms,
                 until_ms: until.or(until_ms),
                 accepts_loss: accept_loss,

@@ -116,7 +116,7 @@ pub async fn take(
         return Ok((record, true));
     }
     match request.step {
-        Step::Resume => check_may_resume(kv, record.build).await?,
+        Step::Resume => check_may_resume(kv, &record).await?,
         Step::End => check_checked(kv, record.build).await?,
         _ => {}
     }

@@ -77,11 +77,17 @@ pub(crate) async fn judge(kv: &dyn Kv, build: BuildId, fact: &Fact, now: UnixMs)
     }
     let event = records::event_of(kv, build).await?;
     let event = event.context(ErrorKind::NotFound, format!("build {build} has no event"))?.record;
-    if event.state != EventState::Ended && !matches!(fact, Fact::Way { .. }) {
+    let is_in_time = match fact {
+        Fact::Way { .. } => true,
+        _ if event.state == EventState::Ended => true,
+        Fact::HandList(_) | Fact::PaidByHand { .. } => restored::is_closed_for_check(kv, &event, now).await?,
+        _ => false,
+    };
+    if !is_in_time {
         let message = format!("event {} has not ended, so its sums may change: finish it first", event.event);
         return Err(OpError::new(ErrorKind::Refused, message));
     }
-    if matches!(fact, Fact::HandList(_) | Fact::HandLapse { .. }) {
+    if matches!(fact, Fact::HandLapse { .. }) {
         restored::check_checked(kv, build).await?;
     }
     let has_mandate = kv.get(mandate_key(build).as_bytes()).await?.is_some();
@@ -113,6 +119,7 @@ async fn judge_check(
     sentence.extend(check.until_ms.map(|at| format!(", by statements until {}", rfc3339(at))));
     sentence.extend(check.stated.map(|it| format!(", which show {} payments of {} yuan", it.count, it.fen)));
     sentence.extend(check.transferred.map(|fen| format!(", with {fen} yuan sent to sponsors")));
+    sentence.extend(check.paid_by_hand.map(|fen| format!(", with {fen} yuan paid by hand")));
     sentence.extend(check.accepts_loss.then_some(", or else pay them again"));
     Ok(Some(Booking { sentence, absent: Vec::new() }))
 }

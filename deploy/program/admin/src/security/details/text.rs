@@ -256,7 +256,7 @@ impl FigureName {
             F::Covered => "they protect at most",
             F::Way => "way of paying",
             F::Sponsor | F::Amount | F::Reference | F::StatedUntil | F::Transferred => self.cash_label(),
-            F::Deposit | F::AssumedDeposits | F::FromBalances => self.cash_label(),
+            F::Deposit | F::AssumedDeposits | F::FromBalances | F::PaidByHand => self.cash_label(),
             F::Issuer | F::Audiences | F::UserClaim | F::UserPrefix | F::AllowanceClaim | F::LoginKeys => {
                 self.login_label()
             }
@@ -271,6 +271,7 @@ impl FigureName {
             F::Sponsor => "sponsor",
             F::StatedUntil => "statements read until",
             F::Transferred => "sent to sponsors, by the bank's statement",
+            F::PaidByHand => "paid to winners by hand, by the bank's statement",
             F::Reference => "reference",
             F::Deposit => "deposit",
             F::AssumedDeposits => "sponsors' totals that count as deposits, since none is listed",

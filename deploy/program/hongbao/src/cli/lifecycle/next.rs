@@ -123,6 +123,9 @@ fn state_sentence(details: &EventDetails, wait: Option<Wait>, remains: Remains, 
             Wait::Payouts { cause: Unpaid::CatchUp, .. } => {
                 " Save the back end's statement as statement.csv."
             }
+            Wait::Payouts { cause: Unpaid::Check, .. } => {
+                " Its books were restored, so first compare them with the bank's statement."
+            }
             Wait::Payouts { cause: Unpaid::BackEndAnswer, .. } => {
                 " Look up each open order at the back end, and save the results as result.xlsx."
             }

@@ -15,6 +15,7 @@ fn check_figures(check: &RestoreCheck) -> impl Iterator<Item = Figure> {
         check.until_ms.map(|at| Name::StatedUntil.claimed().at(at)),
         check.stated.map(|stated| Name::Stated.claimed().fen(stated.fen).count(stated.count)),
         check.transferred.map(|fen| Name::Transferred.claimed().fen(fen)),
+        check.paid_by_hand.map(|fen| Name::PaidByHand.claimed().fen(fen)),
         check.accepts_loss.then(|| Name::Accepted.claimed().text("loss")),
     ];
     figures.into_iter().flatten()

@@ -341,7 +341,10 @@ fn of_cash() -> Vec<Card> {
             sent(F::Reference, &format!("/step/book/{kind}/reference"), other),
         ])
     };
-    let check = json!({ "restored_ms": 2, "until_ms": 3, "stated": { "count": 1, "fen": 70 }, "transferred": 5, "accepts_loss": true });
+    let check = json!({
+        "restored_ms": 2, "until_ms": 3, "stated": { "count": 1, "fen": 70 }, "transferred": 5, "paid_by_hand": 7,
+        "accepts_loss": true,
+    });
     vec![
         booking("another way", json!({ "way": { "number": 1, "way": "wallet" } })).with([sent(
             F::Way,
@@ -357,6 +360,7 @@ fn of_cash() -> Vec<Card> {
             sent(F::StatedUntil, "/step/book/checked/until_ms", 8_000),
             sent(F::Stated, "/step/book/checked/stated/fen", 71),
             sent(F::Transferred, "/step/book/checked/transferred", 6),
+            sent(F::PaidByHand, "/step/book/checked/paid_by_hand", 8),
             sent(F::Accepted, "/step/book/checked/accepts_loss", false),
         ]),
         refund_part("a transfer", "transferred", ["T-1", "T-2"]),

@@ -27,7 +27,7 @@ fn every_figure() -> Vec<FigureName> {
         LimitPerSponsor LimitPerSlot LimitPerDay DefaultAllowance Slot CutSlots LastOpen File OrderMax PausedBy
         PausedAt PauseReason Amendments Logged LastExport Stated Credited Refunded Unreleased Archive Keys Covered
         Issuer Audiences UserClaim UserPrefix AllowanceClaim LoginKeys Way Sponsor Amount Reference Deposit
-        AssumedDeposits FromBalances StatedUntil Transferred
+        AssumedDeposits FromBalances StatedUntil Transferred PaidByHand
     );
     names.to_vec()
 }
