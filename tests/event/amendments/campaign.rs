@@ -7,6 +7,7 @@ use ticket::campaign::PICTURE_BYTES_MAX;
 
 use super::*;
 
+const LOGO: &str = r#"<svg xmlns="http://www.w3.org/2000/svg"/>"#;
 const CAMPAIGN: &str =
     "[brand]\nlogo = 'logo.svg'\nbanner = 'logo.svg'\n[terms]\norganiser = '青禾茶饮'\ncontact = '400-000'\n";
 const SMALLER_ORDER: &str = "1,1,Aurora Soda,ESC-1,logo,2000,4000.00,0.50,5.00,lucky,,2016-01-25\n";
@@ -18,8 +19,7 @@ fn activated(cluster: &DevCluster) -> PathBuf {
     let [budget, script, logo, out] =
         ["gala.csv", "gala.toml", "logo.svg", "branded"].map(|name| dir.join(name));
     fs::write(&script, fs::read_to_string(&script).expect("a script") + CAMPAIGN).expect("written");
-    fs::write(&logo, format!("<svg>{}</svg>", " ".repeat(PICTURE_BYTES_MAX - "<svg></svg>".len())))
-        .expect("written");
+    fs::write(&logo, LOGO.to_owned() + &" ".repeat(PICTURE_BYTES_MAX - LOGO.len())).expect("written");
     hongbao(&[
         "plan",
         "build",
@@ -60,7 +60,7 @@ fn a_cut_in_published_prizes_needs_a_reason_that_the_approval_and_the_statements
     people.add(None, "ada", "treasurer", None);
     people.add(None, "bob", "treasurer", Some("ada"));
 
-    fs::write(original.with_file_name("logo.svg"), "<svg></svg>").expect("written");
+    fs::write(original.with_file_name("logo.svg"), LOGO).expect("written");
     let (options, amended) = with_less(&original, "amended", SMALLER_ORDER, [600_000, 0]);
     let cut = "the money falls by 2,000.00 yuan";
     people.types("ada", &format!("deploy amend {options} --yes")).says(7, &["--reason"]);

@@ -48,7 +48,8 @@ fn with_logo(content: &[u8]) -> TempInputs {
 
 #[test]
 fn a_build_holds_its_pictures_and_needs_their_files_no_more() {
-    let inputs = with_logo(b"<svg/>");
+    const LOGO: &[u8] = br#"<svg xmlns="http://www.w3.org/2000/svg"/>"#;
+    let inputs = with_logo(LOGO);
     build(&inputs.options("out")).unwrap();
     fs::remove_file(inputs.path("logo.svg")).unwrap();
     verify(&inputs.path("out"), false).unwrap();
@@ -56,7 +57,7 @@ fn a_build_holds_its_pictures_and_needs_their_files_no_more() {
     assert_eq!(roster.format, MANIFEST_FORMAT_CAMPAIGN);
     let again = crate::load(&RealDisk, &inputs.path("budget.csv"), &inputs.path("out/script.toml")).unwrap();
     assert_eq!(again.script.campaign, roster.campaign);
-    assert_eq!(roster.campaign.unwrap().brand.logo.unwrap().bytes, b"<svg/>");
+    assert_eq!(roster.campaign.unwrap().brand.logo.unwrap().bytes, LOGO);
 }
 
 #[test]
