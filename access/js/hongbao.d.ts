@@ -62,6 +62,12 @@ export interface KeptTicket {
   event?: string;
 }
 
+/** The tickets of somebody who has used the device before. They return when that user logs in again. */
+export interface EarlierUser {
+  user: { number?: string; claims?: Record<string, unknown> };
+  kept: Look & Pick<State, 'history' | 'ticket' | 'opened'>;
+}
+
 /** The session, and the last packet. `ticket` is set until that packet is opened. */
 export interface State extends Look {
   token?: string;
@@ -71,6 +77,8 @@ export interface State extends Look {
   ticket?: string;
   /** Up to 20, oldest first. */
   opened?: KeptTicket[];
+  /** Up to 4, oldest first. */
+  earlier?: EarlierUser[];
   /** A fraction that picks the user's own node among the addresses. */
   near?: number;
   /** The address that last served the user. */
@@ -256,8 +264,12 @@ export class Client {
   readonly state: Readonly<State>;
   /** The version of the resources that the app has downloaded; 0 for none. */
   resources: number;
-  /** Takes a token from the login service. An unopened packet stays if the user is the same. */
+  /** Takes a token from the login service. Another user's unopened packet is kept until that user logs in again. */
   logIn(token: string): void;
+  /** Forgets the token. */
+  logOut(): void;
+  /** Returns the id of the user whom a token claims to be for, to show it; '' if it names nobody. */
+  nameOf(token: string): string;
   /** Says whom a token claims to be for, beside the session's user; `first` if there is none. Ask before a link logs in an `other`. */
   userOf(token: string): 'same' | 'other' | 'first' | 'nobody';
   /** Returns the time at which the token was issued, if it states one. Compare it with `now()`. */

@@ -45,6 +45,8 @@ const PAGE_SIZE = 20;
 /** Limits on the tickets of opened packets, which a phone must store. */
 const KEPT_TICKETS_MAX = 1000;
 const KEPT_FOR_MS = 7 * 24 * 3600000;
+/** Earlier users of a device whose tickets it keeps. */
+const EARLIER_USERS_MAX = 4;
 const ORDER_WITHIN_MS = 30000;
 /** The window for connecting before a slot. Balancers commonly close a connection after an idle minute. */
 const CONNECT_EARLIEST_MS = 55000;
@@ -57,11 +59,15 @@ const NUMBERED_FORMATS = [2, 3, 4];
 const NUMBERED_LENGTH = 12;
 /** The places of a token's times, and their length, in bytes (base/ticket/src/token.rs). */
 const TOKEN_TIMES = { iat: 17, exp: 25, length: 8 };
+/** The place of a token's name, in bytes. It follows the allowance, if there is one. */
+const TOKEN_NAME = { at: 105, allowance: 4, formatWithAllowance: 4 };
 const CLAIM_UNIT_MS = 1000;
 /** The layout of a countersignature, in bytes (base/ticket/src/countersign.rs). */
 const COUNTERSIGNATURE = { session: 49, allowance: 4, mac: 16, formatWithAllowance: 4 };
 /** Claims that differ between two logins of one user. */
 const LOGIN_CLAIMS = ['iat', 'exp', 'nbf', 'jti', 'nonce', 'auth_time', 'sid', 'at_hash', 'allowance'];
+/** The part of the state that is one user's. */
+const NOBODYS = { userClaims: undefined, history: undefined, ticket: undefined, sponsor: undefined, page: undefined, kind: undefined, opened: undefined };
 const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 
 /** @type {Api.Clock} */
@@ -194,12 +200,12 @@ export class Client {
   /** @param {Api.Options} options */
   constructor(options) {
     if (!Array.isArray(options.edges) || !options.edges.length) throw new TypeError('edges must list an address');
-    const { token, userClaims, history, ticket, sponsor, page, kind, opened, edge, near } = options.saved || {};
+    const { token, userClaims, history, ticket, sponsor, page, kind, opened, earlier, edge, near } = options.saved || {};
     this.options = options;
     this.clock = options.clock || DEVICE_CLOCK;
     this.edges = new Edges(options.edges, near === undefined ? this.clock.random() : near, this.clock);
     /** @type {Api.State} */
-    this.state = { token, userClaims, history, ticket, sponsor, page, kind, opened, edge, near: this.edges.near };
+    this.state = { token, userClaims, history, ticket, sponsor, page, kind, opened, earlier, edge, near: this.edges.near };
     this.resources = 0;
     /** @type {{ edge: Edge, since: number } | undefined} The shake whose answer was lost. */
     this.lost = undefined;
@@ -229,9 +235,37 @@ export class Client {
       this.update({ token, userClaims: this.userClaims() });
     } else {
       this.users += 1;
-      this.update({ token, userClaims: undefined, history: undefined, ticket: undefined, opened: undefined });
+      const earlier = this.earlierUsers();
+      const own = earlier.find(({ user }) => token && isTokenOf(token, user));
+      const others = earlier.filter((one) => one !== own).slice(-EARLIER_USERS_MAX);
+      this.update({ ...NOBODYS, ...(own && own.kept), token, earlier: others.length ? others : undefined });
     }
     this.hasHeldTicket = Boolean(this.state.ticket);
+  }
+
+  logOut() {
+    this.logIn('');
+  }
+
+  /**
+   * Returns the users whose tickets wait for them once the session changes. No token is kept.
+   * @returns {Api.EarlierUser[]}
+   */
+  earlierUsers() {
+    const { token = '', history, ticket, sponsor, page, kind, opened = [], earlier = [] } = this.state;
+    if (!namesUser(token) || (!ticket && !opened.length)) return earlier;
+    return [...earlier, { user: identityOf(token, this.userClaims()), kept: { history, ticket, sponsor, page, kind, opened } }];
+  }
+
+  /** @type {Api.Client['nameOf']} */
+  nameOf(text) {
+    const token = originalOf(text.trim());
+    const claims = claimsOf(token);
+    if (claims) return String([...(this.userClaims() || []), 'sub'].map((name) => claims[name]).find(Boolean) || '');
+    if (!numberOf(token)) return '';
+    const bytes = bytesOf(token);
+    const name = textOf(bytes.slice(TOKEN_NAME.at + (bytes[0] === TOKEN_NAME.formatWithAllowance ? TOKEN_NAME.allowance : 0)));
+    return name || decimalOf(bytesOf(token.slice(0, NUMBERED_LENGTH)).slice(1));
   }
 
   /** @type {Api.Client['userOf']} */
@@ -932,7 +966,34 @@ function userClaimsOf(token) {
  */
 function agree(one, other, names) {
   if (!one || !other) return false;
-  const lasting = Object.keys({ ...one, ...other }).filter((name) => !LOGIN_CLAIMS.includes(name));
-  const compared = names || (lasting.includes('sub') ? ['sub'] : lasting);
-  return ['iss', ...compared].every((name) => JSON.stringify(one[name]) === JSON.stringify(other[name]));
+  return namingClaims({ ...one, ...other }, names).every((name) => JSON.stringify(one[name]) === JSON.stringify(other[name]));
+}
+
+/**
+ * @param {Record<string, unknown>} claims
+ * @param {string[]} [names]
+ */
+function namingClaims(claims, names) {
+  const lasting = Object.keys(claims).filter((name) => !LOGIN_CLAIMS.includes(name));
+  return ['iss', ...(names || (lasting.includes('sub') ? ['sub'] : lasting))];
+}
+
+/**
+ * Returns what tells a token's user from others, and logs nobody in.
+ * @param {string} token
+ * @param {string[]} [names]
+ * @returns {Api.EarlierUser['user']}
+ */
+function identityOf(token, names) {
+  const all = claimsOf(token);
+  const claims = all && namingClaims(all, names).reduce((picked, name) => ({ ...picked, [name]: all[name] }), {});
+  return { number: numberOf(token), claims };
+}
+
+/**
+ * @param {string} token
+ * @param {Api.EarlierUser['user']} user
+ */
+function isTokenOf(token, { number, claims }) {
+  return number && numberOf(token) ? number === numberOf(token) : agree(claimsOf(token), claims, Object.keys(claims || {}));
 }

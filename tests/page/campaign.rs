@@ -84,6 +84,10 @@ fn shows_sponsors_and_the_limit(party: &mut Party) {
     act_until_won(browser, |browser| browser.tap("shake"));
     browser.until("layout.isFilled(card)");
     assert_eq!(browser.run("layout.linkAt(card)"), Value::Null, "no link leads away from an unopened packet");
+    browser.run("won.close()");
+    browser.until(&format!("{STATUS}.startsWith('You have a packet that is not opened')"));
+    browser.tap("shake");
+    browser.until("won.open && layout.isFilled(card)");
     browser.tap("open");
     browser.until("amount.textContent");
     let link = browser.run("`https://${JSON.parse(localStorage.hongbao).page}.example/`");

@@ -19,6 +19,7 @@ fn load(browser: &mut Browser, link: &str) {
 pub fn follow(browser: &mut Browser, link: &str, button: &str) {
     load(browser, link);
     browser.until("document.getElementById('offer')?.offsetHeight > 0");
+    assert_eq!(browser.run("staying.textContent !== switching.textContent"), true, "it names both accounts");
     browser.tap(button);
     browser.until(IS_READY);
 }
@@ -52,5 +53,17 @@ fn only_the_user_changes_the_session_to_another_users_whatever_claim_names_them(
     check_session(&mut browser, &again, true);
     follow(&mut browser, &link(&stranger), "switch");
     check_session(&mut browser, &stranger, false);
+    assert_eq!(browser.until("user.textContent"), "72");
+
+    browser.tap("logout");
+    browser.until(&format!("!{TOKEN} && {IS_READY} && document.getElementById('account').hidden"));
+    load(&mut browser, &link(&again));
+    browser.until(IS_READY);
+    check_session(&mut browser, &again, true);
+
+    // Another tab's storage is this frame's.
+    let other_tab = "document.body.appendChild(document.createElement('iframe')).contentWindow.localStorage";
+    browser.run(&format!("{other_tab}.hongbao = JSON.stringify({{ token: '{stranger}', turn: 99 }})"));
+    browser.until("document.getElementById('user')?.textContent === '72' && !won.open");
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

@@ -71,13 +71,20 @@ test('a renewal waits while the login service is down', async () => {
   await phone.waitUntil(before(5));
   assert.equal(phone.logins.length, 0);
   await Object.assign(phone, { isLoginUp: true }).waitUntil(before(4));
-  assert.deepEqual(phone.logins.map(({ way }) => way), ['replace']);
+  assert.equal(phone.logins.length, 1);
 });
 
-test('the back button leads away from a login service that the page cannot probe', async () => {
+test('a user whose session has ended stays while the login service is down', async () => {
+  const phone = waiting({ event: IN_WECHAT, isLoginUp: false });
+  await phone.settle('session.isRefused = true; logInIfNeeded()');
+  assert.equal(phone.logins.length, 0);
+});
+
+test('the back button leads from the login service to the page', async () => {
   const phone = waiting();
   await phone.waitUntil(before(11));
-  assert.deepEqual(phone.logins.map(({ way }) => way), ['assign']);
+  phone.run('goToLogin()');
+  assert.deepEqual(phone.logins.map(({ way }) => way), ['assign', 'assign']);
 });
 
 test('no renewal starts where it could not work', async () => {
@@ -88,20 +95,20 @@ test('no renewal starts where it could not work', async () => {
   }
 });
 
-test('only a user whose session has ended is sent to the login, and only where it can work', () => {
+test('only a user whose session has ended is sent to the login, and only where it can work', async () => {
   const stored = { token: 'stale' };
   for (const [changes, logins] of [[{}, 0], [{ stored }, 1], [{ stored, event: IN_WECHAT, userAgent: 'Safari' }, 0]]) {
     const phone = new Phone(changes).open(PAGE);
-    phone.run('session.isRefused = true; logInIfNeeded()');
+    await phone.settle('session.isRefused = true; logInIfNeeded()');
     assert.equal(phone.logins.length, logins);
   }
 });
 
-test('a user who gives up on a slow login stays on the page', () => {
+test('a user who gives up on a slow login stays on the page', async () => {
   const phone = new Phone({ stored: { token: 'stale' } }).open(PAGE);
   phone.run('goToLogin()');
   phone.now += 5 * MINUTE;
-  phone.open(PAGE).run('session.isRefused = true; logInIfNeeded()');
+  await phone.open(PAGE).settle('session.isRefused = true; logInIfNeeded()');
   assert.equal(phone.logins.length, 1);
 });
 
@@ -133,4 +140,38 @@ test('a visit long after an abandoned login has no channel', () => {
   phone.run('goToLogin()');
   phone.now += 60 * MINUTE;
   assert.equal(phone.open(PAGE).run('channel'), '');
+});
+
+test('a login that began here changes the user without a question, and a link does not', () => {
+  const token = tokenFrom(before(25), 'bo');
+  const phone = waiting({ stored: { token: tokenFrom(before(90)), ticket: 'won', turn: 1 } });
+  assert.equal(phone.run('isOwnersPhone()'), false);
+  assert.equal(phone.open(`${PAGE}#token=${token}`).stored.offered, token);
+  phone.run('keep({ offered: undefined }); goToLogin()');
+  const { stored } = phone.open(`${PAGE}enter`, `token=${token}`);
+  assert.deepEqual([stored.token, stored.ticket, stored.offered, stored.turn], [token, undefined, undefined, 2]);
+});
+
+test('a tab that has missed a change of user stores nothing, and loads again', () => {
+  const phone = waiting();
+  const others = { token: tokenFrom(before(25), 'bo'), ticket: 'won', turn: 1 };
+  phone.stored = { ...others };
+  phone.run("client.update({ edge: 'a1' })");
+  assert.deepEqual([phone.stored, phone.reloads], [others, 1]);
+});
+
+test('a tab keeps the ticket that its user has won in another', () => {
+  const phone = waiting();
+  phone.stored.ticket = 'won';
+  phone.run("client.update({ edge: 'a1' })");
+  assert.deepEqual([phone.stored.ticket, phone.stored.edge], ['won', 'a1']);
+});
+
+test('the timetable is read within seconds, except while a crowd is there', () => {
+  const phone = waiting();
+  const pause = (now) => phone.run(`readingPause(known.event, ${now})`);
+  for (const now of [before(11), ROUND.end + MINUTE]) assert.equal(pause(now), 7.5 * SECOND);
+  for (const now of [before(10), before(1), before(-1)]) assert.equal(pause(now), 3 * MINUTE);
+  assert.equal(pause(ROUND.end - 38 * SECOND), 30.5 * SECOND, 'shortly before the end');
+  assert.equal(pause(ROUND.end - 7 * SECOND), 10 * SECOND, 'shortly after it');
 });

@@ -1,4 +1,4 @@
-// A simulated browser that runs the page's session.js, wechat.js and renewal.js, for tests under `node --test`.
+// A simulated browser that runs the page's session.js, wechat.js, renewal.js and timetable.js, for tests under `node --test`.
 
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -17,14 +17,14 @@ export const APP_ID = 'wx1';
 const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8');
 const BRIDGE = read('wechat.js');
 const SDK = read('jweixin.js');
-const MODULES = ['js/hongbao', ...['dom', 'session', 'wechat', 'renewal'].map((name) => `src/edge/page/${name}`)];
+const MODULES = ['js/hongbao', ...['dom', 'session', 'wechat', 'renewal', 'timetable'].map((name) => `src/edge/page/${name}`)];
 /** The modules as one script, much as the edge serves them. */
 const SCRIPT = MODULES.map((name) => read(`../../access/${name}.js`)).join('').replace(/^import .*|^export /gm, '');
 
 export const before = (minutes) => ROUND.start - minutes * MINUTE;
 
-export function tokenFrom(issuedAt) {
-  const claims = { sub: 'ada', iat: issuedAt / SECOND, exp: (issuedAt + LIFETIME) / SECOND };
+export function tokenFrom(issuedAt, sub = 'ada') {
+  const claims = { sub, iat: issuedAt / SECOND, exp: (issuedAt + LIFETIME) / SECOND };
   return `e30.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.signature`;
 }
 
@@ -41,6 +41,7 @@ export class Phone {
   /** The ticket with which the login service signs. */
   ticket = 'local-jsapi-ticket';
   hasStorage = true;
+  reloads = 0;
   /** The departures for the login service. */
   logins = [];
   /** The addresses of the scripts and signatures that the page asked for. */
@@ -72,9 +73,9 @@ export class Phone {
       if (address.startsWith(LOGIN)) this.logins.push({ at: this.now, way, parameters: new URL(address).searchParams });
       else this.next = address;
     };
-    const setItem = (_, text) => {
+    const setItem = (key, text) => {
       if (!this.hasStorage) throw new Error('storage is off');
-      this.stored = JSON.parse(text);
+      if (key === 'hongbao') this.stored = JSON.parse(text);
     };
     return {
       URL,
@@ -84,7 +85,7 @@ export class Phone {
       crypto: { subtle: { digest: async (_, bytes) => createHash('sha1').update(bytes).digest() } },
       Date: { now: () => this.now, parse: Date.parse },
       Math: Object.create(Math, { random: { value: () => 0.5 } }),
-      location: Object.assign(this.address, { replace: go('replace'), assign: go('assign') }),
+      location: Object.assign(this.address, { replace: go('replace'), assign: go('assign'), reload: () => (this.reloads += 1) }),
       history: { replaceState: (_state, _title, address) => (this.address.href = address) },
       localStorage: { getItem: () => JSON.stringify(this.stored), setItem },
       navigator: { userAgent: this.userAgent, onLine: true },

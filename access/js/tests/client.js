@@ -133,6 +133,26 @@ test('a new token keeps the ticket only for the same user', () => {
   }
 });
 
+test('a packet waits for its user while others use the device, and no token does', () => {
+  const own = (user) => Buffer.from([2, 0, 0, 0, 0, 0, 0, 0, user, 9]).toString('base64url');
+  for (const [token, other, again] of [[countersigned(jwt('7', 1), 7n), jwt('8', 1), jwt('7', 2)], [own(7), own(8), own(7)]]) {
+    const { client } = scripted([], { token, ticket: 'T', sponsor: 'Acme' });
+    client.logOut();
+    assert.ok(!JSON.stringify(client.state).includes(token.slice(-12)));
+    client.logIn(other);
+    assert.deepEqual([client.state.ticket, client.state.sponsor], [undefined, undefined]);
+    client.logIn(again);
+    assert.deepEqual([client.state.ticket, client.state.sponsor, client.state.earlier], ['T', 'Acme', undefined]);
+  }
+});
+
+test('an account is named by the id in its token', () => {
+  const own = (format, rest) => Buffer.concat([Buffer.from([format, 0, 0, 0, 0, 0, 0, 1, 0]), Buffer.alloc(96), Buffer.from(rest)]).toString('base64url');
+  const { client } = scripted([]);
+  const tokens = [jwt('王芳', 1), own(2, ''), own(3, 'mei'), own(4, '\0\0\0\x01mei'), 'garbled'];
+  assert.deepEqual(tokens.map((token) => client.nameOf(token)), ['王芳', '256', 'mei', 'mei', '']);
+});
+
 for (const [user, id, first, same, other] of [
   ['a number', 7n, '{"sub":"app","uid":7,"n":1}', '{"sub":"app","uid":"7","n":2}', '{"sub":"app","uid":8,"n":1}'],
   ['a long number', 1873459921034567681n, '{"uid":1873459921034567681}', '{"uid":1873459921034567681,"n":2}', '{"uid":1873459921034567680}'],

@@ -10,8 +10,8 @@ import { celebrate, playSound, startSound } from './celebration.js';
 import { closeDialog, element, fill, isBusy, isDialogOpen, jittered, named, on, openDialog, setVariables, sleep, whileBusy } from './dom.js';
 import { fillFrame, illustrate, preDownload } from './media.js';
 import { followRound, isRainEvent, isRaining, showMiss, showRain, showSum, startRain } from './rain.js';
-import { keepLoginFresh } from './renewal.js';
-import { askAboutOffer, attempt, channel, client, goToLogin, hasSession, kept, known, logInIfNeeded, loginUrl, needsWeChat, session, takeToken } from './session.js';
+import { keepLoginFresh, logInIfNeeded } from './renewal.js';
+import { accountOf, askAboutOffer, attempt, channel, client, goToLogin, hasSession, isOwnersPhone, kept, known, logOut, loginUrl, needsWeChat, session, takeToken, watchOtherTabs } from './session.js';
 import { language, moneyText, retryText, text } from './texts.js';
 import { followEvent, learnPhase, phase, readEvent } from './timetable.js';
 import { startWeChat } from './wechat.js';
@@ -46,10 +46,13 @@ let lastMotion;
 let lastPhase;
 /** The last result of `situation` that was shown. */
 let shownSituation = '';
+/** The event and the limits for which the user's packets were listed. */
+let listedFor = '';
 
 const isIn = (/** @type {string} */ name) => phase !== undefined && phase.name === name;
 const reachedLimit = () => (known.chances && known.chances.left === 0 ? known.chances.limit : undefined);
 const canWin = () => hasSession() && isIn('running') && !reachedLimit();
+const isPacketWaiting = () => Boolean(client.state.ticket) && isOwnersPhone() && !isDialogOpen();
 
 function vibrate() {
   if (navigator.vibrate) navigator.vibrate(VIBRATION_MS);
@@ -64,6 +67,7 @@ function loginText() {
 
 /** Returns the sentence that tells the user what can be done now. */
 function situation() {
+  if (isPacketWaiting()) return text.unopened;
   if (isIn('over')) return text.over;
   if (!hasSession()) return loginText();
   const limit = reachedLimit();
@@ -78,8 +82,9 @@ function situation() {
 function showSituation() {
   // A user who has just opened a packet sees its amount first.
   if (!isDialogOpen() || client.state.ticket) logInIfNeeded();
-  showRain(canWin());
+  showRain(canWin() && !isPacketWaiting());
   showSum();
+  showAccount();
   if (situation() !== shownSituation) fill('status', situation());
   shownSituation = situation();
   const chances = hasSession() && !isIn('over') ? known.chances : undefined;
@@ -92,9 +97,18 @@ function showSituation() {
   element('main').classList.toggle('gated', offersLogin);
   element('shake').toggleAttribute('disabled', !hasSession() && !offersLogin);
   const isInviting = hasSession() ? canWin() : offersLogin && isIn('running');
-  const isIdle = Boolean(phase) && !isInviting;
+  const isIdle = Boolean(phase) && !isInviting && !isPacketWaiting();
   element('shake').classList.toggle('idle', isIdle);
-  fill('call', isIdle ? text.idle : text.shake);
+  const invitation = isPacketWaiting() ? text.openIt : text.shake;
+  fill('call', isIdle ? text.idle : invitation);
+}
+
+function showAccount() {
+  // During an upgrade, the document may come from a node whose page lacks this element.
+  if (!element('account')) return;
+  element('account').hidden = !isOwnersPhone();
+  element('logout').onclick = logOut;
+  fill('user', ...(isOwnersPhone() ? [accountOf(String(client.state.token))] : []));
 }
 
 /**
@@ -140,6 +154,15 @@ function onEvent() {
   showSituation();
   reportVisit();
   startWeChat();
+}
+
+const listBasis = () => JSON.stringify(known.event && [known.event.id, known.event.limits]);
+
+/** Lists the packets of another event, or under other limits. A crowd must not list for every moved slot. */
+function listIfOutdated() {
+  if (listedFor === listBasis()) return;
+  listedFor = listBasis();
+  list();
 }
 
 /** Counts a win against the known chances. A win without any shows that they were out of date. */
@@ -212,7 +235,8 @@ async function openPacket() {
   if (isDialogOpen()) illustrate('card', client.state);
   if (answer instanceof Refusal) {
     fill('credit', answer.needsLogin ? loginText() : text.refusals[answer.code] || text.invalid);
-    if (answer.code === 'limit_reached') list();
+    // A refused packet may have cost no chance.
+    if (!answer.needsLogin) list();
   } else {
     fill('amount', moneyText(answer.amount_fen));
     fill('credit', text.pending);
@@ -336,8 +360,8 @@ function listen() {
   on('chances', showSituation);
   on('phase', onPhase);
   on('event', onEvent);
-  // A change may be another event, or other limits.
-  on('event', list);
+  listedFor = listBasis();
+  on('event', listIfOutdated);
   // This finds an expired session while there is time to log in.
   on('soon', () => attempt(client.connect()));
   // A list does the same, but a page that stays open through a restore may never ask for one.
@@ -350,6 +374,7 @@ function listen() {
 async function start() {
   takeToken();
   if (session.isLeaving) return;
+  watchOtherTabs();
   addEventListener('hashchange', () => location.reload());
   document.documentElement.lang = language;
   document.title = text.title;
@@ -359,7 +384,8 @@ async function start() {
   element('sound').setAttribute('aria-label', text.sound);
   element('share').setAttribute('aria-label', text.share);
   await askAboutOffer();
-  recallCode();
+  if (session.isLeaving) return;
+  if (isOwnersPhone()) recallCode();
   const reading = readEvent();
   await Promise.race([reading, sleep(BRAND_WITHIN_MS)]);
   lastPhase = phase;
@@ -375,7 +401,7 @@ async function start() {
   }
   // The page works without it.
   if (navigator.serviceWorker) navigator.serviceWorker.register('worker.js').catch(() => {});
-  if (client.state.ticket) showPacket();
+  if (isPacketWaiting()) showPacket();
   // The race would swallow a late exception.
   await reading;
 }

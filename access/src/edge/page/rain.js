@@ -165,7 +165,7 @@ function sumOf(round) {
   const since = packetsSince(round.start);
   if (!since) return [make('p', text.caughtUnknown)];
   const packets = since.filter((packet) => !summedIds.has(packet.packet_id));
-  if (!packets.length) return [make('p', text.caughtNone)];
+  if (!packets.length) return [make('p', phase && phase.name === 'over' ? text.caughtNoneAtEnd : text.caughtNone)];
   for (const packet of packets) summedIds.add(packet.packet_id);
   const fen = packets.reduce((sum, packet) => sum + packet.amount_fen, 0);
   return [make('p', text.caught(packets.length)), make('b', moneyText(fen))];

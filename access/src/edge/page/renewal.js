@@ -1,11 +1,11 @@
-// Renews a login that would end before the next round does. Each page picks a random moment well before that round,
-// because WeChat limits the logins per minute, and a crowd would otherwise log in just as the round begins.
+// Renews a login that has ended, or would before the next round does. Each page picks a random moment well before that
+// round, because WeChat limits the logins per minute, and a crowd would otherwise log in just as the round begins.
 //
 // Invariants: a browser tries one renewal per round, whatever comes of it. The old token stays until a new one arrives.
 
 import { phaseAt } from '../../../js/hongbao.js';
 import { jittered } from './dom.js';
-import { beginLogin, client, hasSession, keep, kept, known, loginUrl, needsWeChat, session, wxConfigUrl } from './session.js';
+import { beginLogin, client, goToLogin, hasSession, isLoginDue, keep, kept, known, loginUrl, needsWeChat, session, wxConfigUrl } from './session.js';
 import { isSignerUp } from './wechat.js';
 
 /** @typedef {{ start: number, end: number }} Period */
@@ -20,6 +20,8 @@ const RENEWAL_PAUSE_MS = 30000;
 
 /** @type {{ basis?: string, moment?: number }} The chosen moment, and the times from which it was chosen. */
 let renewalPlan = {};
+/** The time before which an ended session is not renewed, because the login service is being asked or was down. */
+let nextProbeAt = 0;
 
 /**
  * Returns the moment at which to renew a token for a round, or undefined if that is needless or too late.
@@ -61,6 +63,15 @@ function canProbeLogin() {
   return Boolean(signer) && new URL(String(signer)).origin === new URL(String(loginUrl())).origin;
 }
 
+const isLoginReachable = async () => (canProbeLogin() ? isSignerUp() : navigator.onLine);
+
+/** Goes to the login service if the user's session has ended, unless that service is known to be down. */
+export async function logInIfNeeded() {
+  if (!isLoginDue() || Date.now() < nextProbeAt) return;
+  nextProbeAt = Date.now() + RENEWAL_PAUSE_MS;
+  if ((await isLoginReachable()) && isLoginDue()) goToLogin();
+}
+
 /** @param {number} roundStart */
 function leaveToRenew(roundStart) {
   // Without storage, the page would lose its packet, and could not tell that it has tried.
@@ -68,9 +79,8 @@ function leaveToRenew(roundStart) {
   const address = beginLogin();
   // This asks a busy login service to send the user straight back.
   address.searchParams.set('renewal', '1');
-  // A login service that was not probed may be down, so the back button has to lead here.
-  if (canProbeLogin()) location.replace(address.href);
-  else location.assign(address.href);
+  // The service may fail all the same, so the back button has to lead here.
+  location.assign(address.href);
 }
 
 /**
@@ -82,7 +92,7 @@ export function keepLoginFresh(isIdle) {
   async function check() {
     let pause = RENEWAL_CHECK_EVERY_MS;
     if (roundDueForRenewal() && canLeave()) {
-      const isReachable = canProbeLogin() ? await isSignerUp() : navigator.onLine;
+      const isReachable = await isLoginReachable();
       // The probe takes time.
       const roundStart = roundDueForRenewal();
       if (!isReachable) pause = jittered(RENEWAL_PAUSE_MS);

@@ -1,10 +1,11 @@
 // The user's session: the client, what outlives a reload, and the way to the login service and back.
 //
-// Invariants: no token stays in the address. Only the user changes the session to another user's. A login that fails
-// never sends the user round in circles. The address keeps its query, by which marketing tells channels apart.
+// Invariants: no token stays in the address. Only the user changes the session to another user's, and it then changes
+// in every tab. A login that fails never sends the user round in circles. The address keeps its query, by which
+// marketing tells channels apart.
 
 import { Client, Refusal, fetchRequest } from '../../../js/hongbao.js';
-import { element, emit } from './dom.js';
+import { element, emit, fill, named, writeNotes } from './dom.js';
 
 /** @import { Chances, Payout, PublicEvent, State } from '../../../js/hongbao.js' */
 /** @typedef {{ version: number, files: { name: string, digest: string, size_bytes: number, type: string }[] }} Picked */
@@ -17,10 +18,15 @@ const ENTRANCE = '/enter';
 const LOGIN_PAUSE_MS = 60000;
 /** Time after leaving for the login service in which an arrival counts as the return from it. */
 const LOGIN_TRIP_MAX_MS = 1800000;
+/** Characters that are shown of a long id, such as WeChat's. */
+const ID_SHOWN_MAX = 12;
 
 export const isWeChat = /MicroMessenger/i.test(navigator.userAgent);
 
-/** @type {State & LoginTrip & { picked?: Picked, offered?: string }} The values that outlive a reload. */
+/**
+ * The values that outlive a reload. `turn` counts the changes of user, by which a tab knows that it is out of date.
+ * @type {State & LoginTrip & { picked?: Picked, offered?: string, turn?: number }}
+ */
 export const kept = stored() || {};
 
 /** The query of this visit. A login service that ignores `return_to` sends the user back without it. */
@@ -53,18 +59,74 @@ function stored() {
   }
 }
 
+/** Loads the page again if another tab has changed the user. Returns true if it has. */
+function followOtherTabs() {
+  const latest = stored();
+  // This tab is ahead if its own change could not be stored.
+  if (!latest || (latest.turn || 0) <= (kept.turn || 0)) return false;
+  session.isLeaving = true;
+  element('main').hidden = true;
+  location.reload();
+  return true;
+}
+
 /**
- * Stores changes. Returns false if they will not outlive a reload.
+ * Stores what has changed, over what other tabs have stored. Returns false if it will not outlive a reload.
  * @param {typeof kept} changes
  */
 export function keep(changes) {
+  if (followOtherTabs()) return false;
+  const latest = stored();
+  const before = { ...kept };
   Object.assign(kept, changes);
+  const isSameTurn = latest && latest.turn === kept.turn;
+  const merged = isSameTurn ? latest : { ...kept };
+  for (const name of /** @type {(keyof typeof kept)[]} */ (Object.keys(changes))) {
+    if (JSON.stringify(before[name]) !== JSON.stringify(kept[name])) merged[name] = kept[name];
+  }
   try {
-    localStorage.setItem(STORE, JSON.stringify(kept));
+    localStorage.setItem(STORE, JSON.stringify(merged));
     return true;
   } catch {
     return false;
   }
+}
+
+/** Keeps this tab with the phone's user. A tab that was frozen hears of no change until it is shown. */
+export function watchOtherTabs() {
+  addEventListener('storage', followOtherTabs);
+  addEventListener('pageshow', followOtherTabs);
+  document.addEventListener('visibilitychange', followOtherTabs);
+}
+
+/**
+ * Gives the phone to another user, or to nobody.
+ * @param {string} token
+ */
+function changeUser(token) {
+  if (followOtherTabs()) return;
+  // Another tab may hold a ticket that this one has not seen.
+  const latest = stored() || kept;
+  for (const name of Object.keys(client.state)) Object.assign(client.state, { [name]: latest[name] });
+  kept.turn = (kept.turn || 0) + 1;
+  writeNotes({ support: undefined });
+  client.logIn(token);
+}
+
+export function logOut() {
+  changeUser('');
+  keep({ loginAt: undefined });
+  session.isLeaving = true;
+  location.reload();
+}
+
+/**
+ * Returns the name under which a token's account is shown.
+ * @param {string} token
+ */
+export function accountOf(token) {
+  const id = [...client.nameOf(token)];
+  return named(id.length > ID_SHOWN_MAX ? `…${id.slice(-ID_SHOWN_MAX).join('')}` : id.join(''));
 }
 
 /**
@@ -80,6 +142,8 @@ function isBackFromLogin() {
 }
 
 export const hasSession = () => Boolean(client.state.token) && !session.isRefused;
+/** Returns false once the session has run out, because the phone may be in other hands by then. */
+export const isOwnersPhone = () => hasSession() && (session.wasAccepted || client.now() < (client.expiresAt() || Infinity));
 export const loginUrl = () => known.event && known.event.login_url;
 export const wxConfigUrl = () => known.event && known.event.wx_config_url;
 /** Returns true if the cluster logs users in through WeChat, which refuses every other browser. */
@@ -93,19 +157,22 @@ export function pageAddress() {
 
 /**
  * Takes the token that came in the address, where it would be forwarded with the link, or in a posted form. Another
- * user's token is only offered: anybody can send such a link, and would get what this user wins.
+ * user's token is only offered, unless it ends a login that began here: anybody can send such a link, and would get
+ * what this user wins.
  */
 export function takeToken() {
   // During an upgrade, the document may come from a node whose page has neither this element nor the offer.
   const form = element('form') && element('form').textContent;
   const isPosted = location.pathname.endsWith(ENTRANCE);
   const token = new URLSearchParams(form || location.hash.slice(1)).get('token') || '';
+  const endsLogin = isBackFromLogin();
   // A user who gives up on a slow login must not be sent straight back there.
-  if (isBackFromLogin()) keep({ loginAt: Date.now(), loginQuery: undefined });
+  if (endsLogin) keep({ loginAt: Date.now(), loginQuery: undefined });
   if (!token && !isPosted && location.search === visitQuery) return;
   const user = client.userOf(token);
-  if (user === 'other') keep({ offered: token });
-  else if (user !== 'nobody') client.logIn(token);
+  if (user === 'same') client.logIn(token);
+  else if (user === 'other' && !endsLogin) keep({ offered: token });
+  else if (user !== 'nobody') changeUser(token);
   // WeChat may share the address at which a page was loaded, whatever the page has made of it since. A reload would
   // post the form again.
   session.isLeaving = (isWeChat || isPosted) && keep({});
@@ -116,17 +183,18 @@ export function takeToken() {
 /** Asks whether to change to the user whose token is offered, if there is one. The question is asked once. */
 export async function askAboutOffer() {
   const { offered } = kept;
-  if (!offered || !element('offer')) return;
+  if (!offered || !element('staying')) return;
   keep({ offered: undefined });
   element('main').hidden = true;
-  element('unopened').hidden = !client.state.ticket;
+  fill('staying', accountOf(String(client.state.token)));
+  fill('switching', accountOf(offered));
   element('offer').hidden = false;
   element('stay').focus();
   const isAccepted = await new Promise((answer) => {
     element('stay').onclick = () => answer(false);
     element('switch').onclick = () => answer(true);
   });
-  if (isAccepted) client.logIn(offered);
+  if (isAccepted) changeUser(offered);
   element('offer').hidden = true;
   element('main').hidden = false;
 }
@@ -142,17 +210,17 @@ export function beginLogin() {
   return address;
 }
 
-/** Goes to the login service, which sends the user back with a token. */
+/** Goes to the login service, which sends the user back with a token. If it is down, the back button leads here. */
 export function goToLogin() {
-  location.replace(beginLogin().href);
+  location.assign(beginLogin().href);
 }
 
-/** Goes to the login service if the user's session has ended. A first visitor stays, and can read the rules. */
-export function logInIfNeeded() {
+/** Returns true if the page should go to the login service by itself. A first visitor stays, and can read the rules. */
+export function isLoginDue() {
   const hadSession = Boolean(client.state.token);
-  if (!hadSession || hasSession() || session.isLeaving || !loginUrl() || needsWeChat()) return;
+  if (!hadSession || hasSession() || session.isLeaving || !loginUrl() || needsWeChat()) return false;
   // Without storage, the page could not tell that it has just been there.
-  if (!hasLeftWithin(LOGIN_PAUSE_MS) && keep({})) goToLogin();
+  return !hasLeftWithin(LOGIN_PAUSE_MS) && keep({});
 }
 
 /**

@@ -1,20 +1,25 @@
 // Follows the event: reads its description, counts down, shows the rounds, and connects shortly before each.
 //
-// Invariant: the page makes no call by itself at the start or end of a round, when the whole crowd would make it.
+// Invariant: the page makes no call by itself at the start or end of a round, when the whole crowd would make it. In
+// the minutes before a round, it reads the description only rarely.
 
 import { Refusal, connectAt, phaseAt } from '../../../js/hongbao.js';
 import { element, emit, fill, jittered, make } from './dom.js';
 import { asRefusal, client, known } from './session.js';
 import { countdownText, dayText, momentText, text, timeText } from './texts.js';
 
-/** @import { Phase, Shaken, Slot } from '../../../js/hongbao.js' */
+/** @import { Phase, PublicEvent, Shaken, Slot } from '../../../js/hongbao.js' */
 
 const TICK_MS = 250;
 const ROUNDS_SHOWN = 3;
-/** Pauses between two readings of the event: usually, while it is paused, and when the last one is in doubt. */
-const READ_EVERY_MS = 120000;
-const READ_PAUSED_MS = 15000;
+/** Pauses between two readings of the event: while a crowd is there, at other times, and when the last one is in doubt. */
+const READ_RARELY_MS = 120000;
+const READ_OFTEN_MS = 5000;
 const READ_SOON_MS = 2000;
+/** The pause while the event is paused, which keeps its crowd. */
+const READ_PAUSED_MS = 15000;
+/** Time before a round in which its crowd gathers. */
+const GATHERING_MS = 600000;
 /** Time after which no cache has a description from before a shake. */
 const CACHED_MAX_MS = 6000;
 /** The page's clock lags, because nodes tell the time in whole seconds. */
@@ -26,8 +31,24 @@ export let phase;
 let corrected;
 let readAt = Infinity;
 let readPause = READ_SOON_MS;
+let quietAt = 0;
 /** The nodes' time at which to connect for the next round. */
 let connectTime = Infinity;
+
+/**
+ * Returns the pause until the next reading. A round's end is read before and after it, because it may have moved.
+ * @param {PublicEvent} event
+ * @param {number} now
+ */
+export function readingPause(event, now) {
+  if (event.state !== 'open') return jittered(event.state === 'paused' ? READ_PAUSED_MS : READ_RARELY_MS);
+  const { name, slot = 0, until = Infinity } = phaseAt(event, now);
+  if (name !== 'running' && until - now > GATHERING_MS) return jittered(READ_OFTEN_MS);
+  const leftMs = Date.parse(event.slots[slot].end_at) - now;
+  const beforeEndMs = leftMs - jittered(READ_OFTEN_MS);
+  const isLast = leftMs <= 2 * READ_OFTEN_MS;
+  return Math.min(jittered(READ_RARELY_MS), isLast ? leftMs + jittered(READ_SOON_MS) : beforeEndMs);
+}
 
 /** Reads the event's description, and plans the next reading. */
 export async function readEvent() {
@@ -35,18 +56,20 @@ export async function readEvent() {
   const event = await client.event().catch(asRefusal);
   if (event instanceof Refusal) {
     readAt = performance.now() + jittered(readPause);
-    readPause = Math.min(readPause * 2, READ_EVERY_MS);
+    readPause = Math.min(readPause * 2, READ_RARELY_MS);
     return;
   }
   readPause = READ_SOON_MS;
-  readAt = performance.now() + jittered(event.state === 'paused' ? READ_PAUSED_MS : READ_EVERY_MS);
+  readAt = performance.now() + readingPause(event, client.now());
   const isNew = JSON.stringify(event) !== JSON.stringify(known.event);
   known.event = event;
   corrected = undefined;
   showTime();
   showRounds();
+  const isQuiet = !isNew && phase && phase.name !== 'running' && performance.now() >= quietAt;
+  if (isNew || isQuiet) quietAt = performance.now() + jittered(READ_RARELY_MS);
   if (isNew) emit('event');
-  else if (phase && phase.name !== 'running') emit('quiet');
+  if (isQuiet) emit('quiet');
 }
 
 /**

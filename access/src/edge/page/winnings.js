@@ -93,6 +93,8 @@ export function packetsSince(moment) {
 const lastListed = () => shownPackets.map((packet) => packet.packet_id).pop();
 const isShown = (/** @type {string} */ id) => shownPackets.some((packet) => packet.packet_id === id);
 const isFinal = (/** @type {ListedPacket} */ { state, progress }) => ['paid', 'lapsed', 'rejected'].includes(progress || state);
+const amountOf = (/** @type {ListedPacket[]} */ packets) => packets.reduce((sum, packet) => sum + packet.amount_fen, 0);
+const releasedIn = (/** @type {Purse} */ purse) => purse.owed_fen + purse.sending_fen + purse.paid_fen + purse.lapsed_fen;
 
 /**
  * Returns true if no look has found a packet in time. Only a list tells that it was rejected.
@@ -137,8 +139,8 @@ export async function list(after) {
     known.chances = chances;
     emit('chances');
   }
-  showPackets(after ? shownPackets.concat(packets) : packets);
   element('more').hidden = !more;
+  showPackets(after ? shownPackets.concat(packets) : packets);
   element('more').onclick = () => list(lastListed());
   return packets;
 }
@@ -190,10 +192,9 @@ async function lookAgain() {
 function isListOutdated() {
   const [purse] = known.payout ? known.payout.purses : [];
   if (!purse) return false;
-  const wonFen = shownPackets.reduce((sum, packet) => sum + packet.amount_fen, 0);
+  const wonFen = amountOf(shownPackets);
   const paidFen = shownPackets.reduce((sum, packet) => sum + (packet.paid_fen || 0), 0);
-  const releasedFen = purse.owed_fen + purse.sending_fen + purse.paid_fen + purse.lapsed_fen;
-  return purse.paid_fen < paidFen || (element('more').hidden && releasedFen > wonFen);
+  return purse.paid_fen < paidFen || (element('more').hidden && releasedIn(purse) > wonFen);
 }
 
 /**
@@ -219,12 +220,24 @@ export async function followPacket(opened, sponsor) {
 }
 
 /**
+ * Returns the money of the listed packets that their purse does not have yet.
+ * @param {Purse} purse
+ */
+function unreleasedOf(purse) {
+  if (!known.event || purse.event !== known.event.id) return 0;
+  const packets = shownPackets.filter((packet) => packet.state !== 'rejected');
+  const unreleasedFen = amountOf(packets.filter((packet) => packet.paid_fen === undefined));
+  // A purse can show a release before the list does.
+  return element('more').hidden ? Math.min(unreleasedFen, Math.max(0, amountOf(packets) - releasedIn(purse))) : unreleasedFen;
+}
+
+/**
  * Makes the sums of one purse, with what its money waits for.
  * @param {Purse} purse
  * @param {number} minimumFen
  */
 function purseOf(purse, minimumFen) {
-  const sums = new Map([[text.owed, purse.owed_fen], [text.sending, purse.sending_fen], [text.paid, purse.paid_fen]]);
+  const sums = new Map([[text.owed, purse.owed_fen + unreleasedOf(purse)], [text.sending, purse.sending_fen], [text.paid, purse.paid_fen]]);
   if (purse.lapsed_fen) sums.set(text.lapsed, purse.lapsed_fen);
   const figures = [...sums].map(([label, fen]) => make('div', make('dt', label), make('dd', moneyText(fen))));
   const shown = make('div', make('h3', named(purse.event_name || purse.event)), make('dl', ...figures));
