@@ -9,6 +9,8 @@
 //!
 //! Invariant: a record that was taken is sealed to at most one user.
 
+mod taking;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,7 +19,7 @@ use access_client::wire::{ClosedReason, ListedPacket, PublicAddress, ShakeAnswer
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ticket::allowance::{Chances, Participant};
 use ticket::control::{EventRecord, SlotWindow};
-use ticket::id::{PacketId, UserId};
+use ticket::id::{BatchId, PacketId, UserId};
 use ticket::journal::{Issues, JournalEntry};
 use ticket::seal::{Issue, NodeSealer, SealNumber, Sealed};
 use ticket::user::{User, UserName};
@@ -26,6 +28,7 @@ use world::UnixMs;
 use world::mutant::{Mutant, armed};
 use world::rng::mix;
 
+use self::taking::{Taken, take};
 use crate::exposures::Exposures;
 use crate::journal::Journal;
 use crate::pacing::{self, LastShare};
@@ -34,6 +37,7 @@ use crate::shake::{
     CLAIMING_RETRY_MS, Facts, Terms, consolation, is_eligible, phase, reached_limit, too_soon_ms,
 };
 use crate::shelf::{Demand, ShelfRange};
+use crate::sponsor_wins::LeftRecord;
 use crate::status::Counters;
 use crate::ticket_history::{HistorySealer, TicketHistory};
 use crate::user_state::{PendingTicket, UserState, UserStates};
@@ -99,6 +103,7 @@ pub struct Issuer {
     pub(crate) is_held: AtomicBool,
     /// Differs between nodes, so that they make different random choices.
     salt: u64,
+    left: LeftRecord,
     pub counters: Counters,
     pub demand: Demand,
     /// The addresses that the event's description lists.
@@ -116,6 +121,7 @@ impl Issuer {
             permitted_until_ms: AtomicU64::new(u64::MAX),
             is_held: AtomicBool::new(false),
             salt,
+            left: LeftRecord::default(),
             counters: Counters::default(),
             demand: Demand::default(),
             addresses: ArcSwap::default(),
@@ -177,6 +183,18 @@ impl Issuer {
         }
     }
 
+    /// Gives `user` the chance back that a refused ticket has cost. `reached` is the limit per sponsor, if that has
+    /// refused it.
+    pub(crate) fn take_back(&self, user: UserId, ticket: &Sealed, reached: Option<u32>) {
+        let Some(snapshot) = self.snapshot().filter(|it| it.users.get(user).is_some()) else { return };
+        snapshot.users.with(user, |state, _| {
+            let Some(pending) = state.take_back(ticket) else { return };
+            let Some(sponsor_id) = snapshot.terms.sponsors.get(&pending.batch) else { return };
+            let sponsors = state.sponsors_mut();
+            sponsors.set(*sponsor_id, reached.unwrap_or(sponsors.of(*sponsor_id).saturating_sub(1)));
+        });
+    }
+
     /// Records how many packets the queue has counted for `user`, so that the node issues none that cannot be
     /// opened. Counts never shrink, but an allowance, or a limit that a rule has lowered, may rise.
     pub(crate) fn note_limit(&self, user: UserId, reached: ReachedLimit, now: UnixMs) {
@@ -189,7 +207,7 @@ impl Issuer {
             }
             LimitKind::Day => PeriodWins { period, in_slot: 0, on_day: reached.packets },
             LimitKind::Slot => PeriodWins { period, in_slot: reached.packets, on_day: 0 },
-            // The next record may be another sponsor's.
+            // `take_back` has counted that.
             LimitKind::Sponsor => return,
         };
         let running =
@@ -204,6 +222,19 @@ impl Issuer {
         let own = opened.iter().filter(|listed| listed.packet.build_tag == snapshot.event.build.tag());
         let count = u32::try_from(own.count()).expect("a page is short");
         snapshot.users.with(user, |state, _| state.wins = state.wins.max(count));
+    }
+
+    /// Records the sponsors of packets that `user` has opened, perhaps at other nodes.
+    pub(crate) fn note_sponsors(&self, user: UserId, opened: &[ListedPacket]) {
+        let Some(snapshot) = self.snapshot().filter(|it| it.terms.limits.sponsor.is_some()) else { return };
+        let own = opened.iter().filter(|listed| listed.packet.build_tag == snapshot.event.build.tag());
+        let sponsors =
+            Vec::from_iter(own.filter_map(|listed| snapshot.terms.sponsors.get(&listed.packet.batch)));
+        for sponsor_id in &sponsors {
+            let count = u32::try_from(sponsors.iter().filter(|id| *id == sponsor_id).count())
+                .expect("a page is short");
+            snapshot.users.with(user, |state, _| state.sponsors_mut().raise(**sponsor_id, count));
+        }
     }
 
     fn answer(
@@ -230,6 +261,7 @@ impl Issuer {
         });
         match phase(&snapshot.event, call.now) {
             Ok(window) => snapshot.users.with(user, |state, issued| {
+                let carried = carried.filter(|history| !state.is_outdated(history));
                 state.learn(carried.as_ref());
                 if let Some(period) = snapshot.terms.period_of(window.slot) {
                     let carried = carried.map(|history| history.periods).unwrap_or_default();
@@ -282,7 +314,8 @@ impl Issuer {
             return Shaken::Closed { reason: None, next_slot_at: None }.into();
         }
         if is_eligible(&facts) && uptime_ms < self.permitted_until_ms.load(Ordering::Relaxed) {
-            if let Some((range, index)) = take(snapshot, window, now) {
+            let taken = take(snapshot, (window, now), state, &self.left);
+            if let Taken::Record(range, index) = taken {
                 assert!(
                     snapshot.terms.has_room(state.wins, &state.periods),
                     "a packet beyond the user's limit"
@@ -296,7 +329,7 @@ impl Issuer {
                 return self.seal(call, range, index, state).into();
             }
             self.counters.missed();
-            let is_claiming = self.demand.miss(now);
+            let is_claiming = matches!(taken, Taken::NoneDue) && self.demand.miss(now);
             if self.lacks_files.load(Ordering::Relaxed) {
                 return Shaken::Closed { reason: None, next_slot_at: None }.into();
             }
@@ -329,6 +362,7 @@ impl Issuer {
         if call.snapshot.terms.period_of(slot).is_some() {
             state.periods.count_one();
         }
+        count_sponsor(&call.snapshot.terms, record.batch(), state);
         let pending = PendingTicket { sealed, slot, batch: record.batch() };
         state.pending = Some(pending.into());
         packet(call, state, &pending)
@@ -343,6 +377,13 @@ impl Issuer {
     }
 }
 
+fn count_sponsor(terms: &Terms, batch: BatchId, state: &mut UserState) {
+    if let Some(sponsor_id) = terms.limits.sponsor.and_then(|_| terms.sponsors.get(&batch)) {
+        let sponsors = state.sponsors_mut();
+        sponsors.set(*sponsor_id, sponsors.of(*sponsor_id).saturating_add(1));
+    }
+}
+
 /// Shows a page, or nothing, to a user who has won no packet.
 fn show_consolation(facts: &Facts<'_>) -> Shaken {
     let Some(page) = consolation(facts) else { return Shaken::Nothing };
@@ -354,16 +395,6 @@ fn show_consolation(facts: &Facts<'_>) -> Shaken {
 
 fn packet(call: Call<'_>, state: &UserState, ticket: &PendingTicket) -> Shaken {
     Shaken::Packet(call.snapshot.show(call.user, state, ticket))
-}
-
-/// Takes the first record that is due, from the oldest range that has one.
-fn take<'a>(snapshot: &'a IssuerSnapshot, window: &SlotWindow, now: UnixMs) -> Option<(&'a ShelfRange, u32)> {
-    if snapshot.ranges.is_empty() {
-        return None;
-    }
-    let share = snapshot.last_share.at(now, snapshot.terms.paces.get(&window.slot)?);
-    let mut of_slot = snapshot.ranges.iter().filter(|range| range.place.slot == window.slot);
-    of_slot.find_map(|range| Some((&**range, range.take(share, &snapshot.terms.stopped_batches)?)))
 }
 
 #[cfg(test)]

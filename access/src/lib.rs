@@ -41,6 +41,7 @@ pub mod records;
 pub mod seat;
 mod shake;
 mod shelf;
+mod sponsor_wins;
 pub mod status;
 pub mod ticket_history;
 pub mod traffic;

@@ -42,6 +42,14 @@ impl PeriodWins {
         self.on_day = self.on_day.saturating_add(1);
     }
 
+    /// Stops counting a packet of `slot`.
+    pub fn take_back(&mut self, slot: SlotNo) {
+        if self.period.slot == slot {
+            self.in_slot = self.in_slot.saturating_sub(1);
+            self.on_day = self.on_day.saturating_sub(1);
+        }
+    }
+
     pub fn has_room(&self, limits: &UserLimits) -> bool {
         limits.slot.is_none_or(|max| self.in_slot < max) && limits.day.is_none_or(|max| self.on_day < max)
     }

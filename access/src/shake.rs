@@ -8,6 +8,7 @@
 //!   has had enough packets ...... a page, or nothing; and the limit
 //!   quota of the second used .... a page, or nothing
 //!   no record is due ............ a page, or nothing
+//!   has had enough of its sponsor  a page, or nothing
 //!   records are being claimed ... throttled for a moment
 //!   otherwise ................... a packet
 //! ```
@@ -35,6 +36,7 @@ use world::{NodeId, UnixMs};
 use crate::exposures::Exposures;
 use crate::pacing::Pace;
 use crate::period_wins::{Period, PeriodWins};
+use crate::sponsor_wins::SponsorWins;
 
 /// Kind, page and sponsor's name that apps show with a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub struct Terms {
     pages: BTreeMap<String, u32>,
     pub paces: BTreeMap<SlotNo, Pace>,
     pub(crate) looks: BTreeMap<BatchId, Look>,
+    /// The sponsor of each batch.
+    pub(crate) sponsors: BTreeMap<BatchId, u32>,
     /// Batches of the sponsors that are stopped.
     pub(crate) stopped_batches: BTreeSet<BatchId>,
     /// Name of the sponsor of each page that has one.
@@ -97,6 +101,7 @@ impl Terms {
             pages,
             paces: event.slots.iter().map(|window| (window.slot, pace(window))).collect(),
             looks: looks.collect(),
+            sponsors: roster.pages.iter().map(|entry| (entry.batch, entry.sponsor_id)).collect(),
             stopped_batches: stopped_batches.map(|entry| entry.batch).collect(),
             page_sponsors: page_sponsors(roster),
             resources: None,
@@ -112,6 +117,11 @@ impl Terms {
     /// Returns true if a user who has had these packets may have another one.
     pub fn has_room(&self, wins: u32, periods: &PeriodWins) -> bool {
         wins < self.limits.event.unwrap_or(u32::MAX) && periods.has_room(&self.limits)
+    }
+
+    /// Returns true if a user has had all the packets that the sponsor of `batch` may give.
+    pub(crate) fn has_had_enough_of(&self, batch: BatchId, wins: &SponsorWins) -> bool {
+        self.limits.sponsor.zip(self.sponsors.get(&batch)).is_some_and(|(max, id)| max <= wins.of(*id))
     }
 
     /// Returns the chances of a user who has had these packets; `None` without any limit.

@@ -7,7 +7,8 @@
 //! node claims. If one finds no stock although some could be claimed, it wakes the driver at once.
 //!
 //! The records of a stopped sponsor are *withheld*: a shake passes over them to the next record that is due.
-//! They stay claimed, so nobody issues them, and they are refunded.
+//! They stay claimed, so nobody issues them, and they are refunded. So are records that several shakes in a row could
+//! not open (`sponsor_wins`).
 //!
 //! Invariants: an index is issued at most once, only when it is due, and never after its range is closed. The
 //! demand is 0 after two leads without an eligible shake.
@@ -102,8 +103,25 @@ impl ShelfRange {
 
     #[cold]
     fn take_except(&self, to: u32, stopped: &BTreeSet<BatchId>) -> Option<u32> {
-        let batch = |index| self.records.record(index).expect("a range has all its records").batch();
-        self.cursor.take_first(to, |index| !stopped.contains(&batch(index)))
+        self.cursor.take_first(to, |index| !stopped.contains(&self.batch(index)))
+    }
+
+    /// Returns the record that [`ShelfRange::take`] would take, and withholds those of `stopped` batches before it.
+    pub fn peek(&self, share: Share, stopped: &BTreeSet<BatchId>) -> Option<u32> {
+        let to = self.due_to(share);
+        let first = (self.position()..to).find(|index| !stopped.contains(&self.batch(*index)));
+        self.cursor.take_first(first.unwrap_or(to), |_| false);
+        first
+    }
+
+    /// Takes the first wanted record that is due and lies before `end`, and withholds those before it. If none is
+    /// wanted, it withholds all.
+    pub fn take_wanted(&self, share: Share, end: u32, is_wanted: impl Fn(BatchId) -> bool) -> Option<u32> {
+        self.cursor.take_first(self.due_to(share).min(end), |index| is_wanted(self.batch(index)))
+    }
+
+    pub fn batch(&self, index: u32) -> BatchId {
+        self.records.record(index).expect("a range has all its records").batch()
     }
 
     /// Closes the range, and returns the first index that was neither issued nor withheld.

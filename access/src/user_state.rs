@@ -28,6 +28,7 @@ use world::rng::mix;
 
 use crate::participants::Sketch;
 use crate::period_wins::PeriodWins;
+use crate::sponsor_wins::SponsorWins;
 use crate::ticket_history::TicketHistory;
 
 const FILE_NAME: &str = "last-tickets";
@@ -49,6 +50,16 @@ pub struct UserState {
     pub periods: PeriodWins,
     /// Boxed: few users have one, and it would make the table three times as large.
     pub pending: Option<Box<PendingTicket>>,
+    /// Boxed for the same reason.
+    pub exceptions: Option<Box<Exceptions>>,
+}
+
+/// The state that only winners under a limit per sponsor have, and users whose open was refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exceptions {
+    pub sponsors: SponsorWins,
+    /// The last ticket that was refused. A history that names it counts one packet too many.
+    refused: Option<SealNumber>,
 }
 
 /// A ticket that the node resends until the user opens it or shows that it arrived.
@@ -71,6 +82,25 @@ impl UserState {
             self.wins = self.wins.max(history.wins);
             self.received(history.last_ticket);
         }
+    }
+
+    /// Returns true if a history counts a packet whose open was refused.
+    pub fn is_outdated(&self, history: &TicketHistory) -> bool {
+        self.exceptions.as_ref().is_some_and(|exceptions| exceptions.refused == Some(history.last_ticket))
+    }
+
+    pub fn sponsors_mut(&mut self) -> &mut SponsorWins {
+        &mut self.exceptions.get_or_insert_default().sponsors
+    }
+
+    /// Stops counting the pending ticket if it is this one, and returns it. Every byte is compared, because an
+    /// altered copy is refused too, while the ticket stays valid.
+    pub fn take_back(&mut self, ticket: &Sealed) -> Option<PendingTicket> {
+        let pending = self.pending.take_if(|pending| pending.sealed == *ticket)?;
+        self.wins = self.wins.saturating_sub(1);
+        self.periods.take_back(pending.slot);
+        self.exceptions.get_or_insert_default().refused = Some(SealNumber::of(ticket));
+        Some(*pending)
     }
 
     pub fn received(&mut self, ticket: SealNumber) {

@@ -4,6 +4,7 @@
 
 use access_client::wire::{OpenedPacket, ticket_of};
 use serde_json::Value;
+use ticket::user_limits::LimitKind;
 
 use super::*;
 use crate::opener::Opened;
@@ -86,6 +87,12 @@ impl Edge {
         let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
         self.reads.note_open(began, self.clock.uptime());
         let opened = opened.map_err(|_| OPEN_UNKNOWN)?;
+        // The other limits end the user's chances anyway, and a token's allowance may rise again.
+        if let Err(Refusal { retryable: false, limit, .. }) = &opened
+            && limit.is_none_or(|reached| reached.kind == LimitKind::Sponsor)
+        {
+            self.node.issuer.take_back(participant.user.id, &ticket, limit.map(|reached| reached.packets));
+        }
         if !opened.as_ref().is_err_and(|refusal| refusal.retryable) {
             // The user has the ticket, and the answer will not change: the next shake may win another one.
             self.node.issuer.received(participant.user.id, &ticket);

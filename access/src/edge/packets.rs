@@ -63,6 +63,7 @@ impl Edge {
             // A user on a new device has no history, and would win a packet that cannot be opened.
             self.node.issuer.note_opened(participant.user.id, &list.packets);
         }
+        self.node.issuer.note_sponsors(participant.user.id, &list.packets);
         list.chances = self.chances(&participant, &list);
         Ok(list)
     }

@@ -54,6 +54,7 @@ struct TestOpener {
     /// The user's money; `None` while the books do not answer. With it, listed packets are paid.
     payout: Mutex<Option<Payout>>,
     full: AtomicBool,
+    is_revoked: AtomicBool,
     slow: AtomicBool,
     lists: AtomicUsize,
     looks: AtomicUsize,
@@ -81,6 +82,9 @@ impl Opener for TestOpener {
             self.go_on.notified().await;
         }
         let (issue, ..) = self.unsealer.open(participant.user.id, ticket).map_err(|_| BAD_TICKET)?;
+        if self.is_revoked.load(Ordering::SeqCst) {
+            return Err(never("key_revoked", "Not valid."));
+        }
         if self.full.load(Ordering::SeqCst) {
             let kind = ticket::user_limits::LimitKind::Event;
             let reached = ticket::user_limits::ReachedLimit { kind, packets: u32::MAX, slot: issue.slot };
@@ -166,11 +170,21 @@ impl Scene {
         deployment.roster.pages = (0..crate::testkit::BATCHES).map(entry).collect();
         deployment.publish();
         deployment.activate(|_| {}).await;
-        let (payout, full, slow, lists, looks, entered, go_on) = Default::default();
+        let (payout, full, is_revoked, slow, lists, looks, entered, go_on) = Default::default();
         let unsealer = deployment.unsealer();
         let opened = Mutex::default();
-        let opener =
-            Arc::new(TestOpener { unsealer, opened, payout, full, slow, lists, looks, entered, go_on });
+        let opener = Arc::new(TestOpener {
+            unsealer,
+            opened,
+            payout,
+            full,
+            is_revoked,
+            slow,
+            lists,
+            looks,
+            entered,
+            go_on,
+        });
         let session = SigningKey::from_bytes([2; 32]);
         let known = SessionRecord::new("own", session.verifying_key());
         deployment.kv.put(SESSIONS_KEY.as_bytes(), &encode(&known)).await.expect("put");

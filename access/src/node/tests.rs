@@ -3,6 +3,7 @@
 mod arrival;
 mod full_disk;
 mod periods;
+mod sponsor_limit;
 mod sponsors;
 mod store;
 

@@ -32,6 +32,28 @@ async fn a_user_without_chances_is_told_so_by_any_way_in() {
 }
 
 #[tokio::test]
+async fn an_altered_ticket_does_not_give_its_chance_back() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    let ticket = scene.ticket().await;
+    let mut altered = URL_SAFE_NO_PAD.decode_to_vec(&ticket).expect("base64url");
+    altered[40] ^= 1;
+    scene.open(USER, &URL_SAFE_NO_PAD.encode_to_string(altered)).await;
+    let (_, answer) = scene.send("POST", "/v1/shake", Some(&bearer(&scene, 1)), b"").await;
+    assert_eq!(answer["limit"], "allowance");
+}
+
+#[tokio::test]
+async fn a_ticket_that_the_opener_refuses_gives_its_chance_back() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    let won = scene.win(&Value::Null).await;
+    scene.opener.is_revoked.store(true, Ordering::SeqCst);
+    scene.open(USER, won["ticket"].as_str().expect("a ticket")).await;
+    let body = json!({ "history": won["history"] }).to_string();
+    let (_, answer) = scene.send("POST", "/v1/shake", Some(&bearer(&scene, 1)), body.as_bytes()).await;
+    assert_eq!(answer["limit"], Value::Null);
+}
+
+#[tokio::test]
 async fn a_higher_allowance_counts_at_the_next_shake() {
     let scene = Scene::new(|_| {}).await.in_slot();
     let ticket = scene.ticket().await;

@@ -123,7 +123,7 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         ];
         let pages: String = report.pages.iter().map(page).collect();
         let legend = "frozen: held by a node that does not answer; skipped: held by a node when it stopped; \
-                      withheld: of a stopped sponsor";
+                      withheld: of a stopped sponsor, or beyond the users' limit per sponsor";
         let spent = event.slots.iter().filter(|window| event.steering.is_spent(window.slot));
         let carried =
             |id| format!("\nslot {id}: what it left was carried over, and is also planned in later slots");

@@ -213,7 +213,7 @@ fn write_packets(page: &mut Page, access: &NodeStatus) {
     let held = slots().map(|(slot, at)| (slot, at.held));
     page.by("slot", "hongbao_packets_held", "Packets claimed and not issued yet.", held);
     let withheld = slots().map(|(slot, at)| (slot, at.withheld));
-    page.by("slot", "hongbao_packets_withheld_total", "Packets of stopped sponsors passed over.", withheld);
+    page.by("slot", "hongbao_packets_withheld_total", "Packets that shakes have passed over.", withheld);
     let help = "Packets issued without an entry in the journal of issue.";
     page.figure("hongbao_unjournalled_total", help, access.counters.unjournalled);
     page.by("outcome", "hongbao_shakes_total", "Shakes at this node.", &access.counters.shakes);
