@@ -53,6 +53,8 @@ let acts = null;
 let readMs = 0;
 let filter = '';
 let rowsMax = PAGE_ROWS;
+/** @type {WeakMap<Act, Record<string, string>>} The text in which an entry is searched, by language. Making all takes seconds. */
+const searchTexts = new WeakMap();
 
 async function load() {
   if (Date.now() - readMs < READ_EVERY_MS) return;
@@ -97,9 +99,17 @@ function subject({ request }) {
 }
 
 /** @param {Act} act */
-function matches(act) {
+function searchText(act) {
   const parts = [act.by, actor(act.by), act.approved_by, act.action, describe(act), subject(act), act.reason, sayCode('outcome', outcomeOf(act)), moment(act.at_ms, undefined)];
-  const text = parts.join(' ').toLowerCase();
+  return parts.join(' ').toLowerCase();
+}
+
+/** @param {Act} act */
+function matches(act) {
+  if (!filter) return true;
+  const texts = searchTexts.get(act) ?? {};
+  searchTexts.set(act, texts);
+  const text = (texts[document.documentElement.lang] ??= searchText(act));
   return filter.toLowerCase().split(/\s+/).every((word) => text.includes(word));
 }
 

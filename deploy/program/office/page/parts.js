@@ -15,6 +15,9 @@ export function money(fen) {
   return `¥${yuan(fen)}`;
 }
 
+/** @type {Map<string | undefined, Intl.DateTimeFormat>} By time zone. Making one costs far more than using it. */
+const momentFormats = new Map();
+
 /**
  * Returns the event's time zone, or without an event the reader's.
  * @param {string | undefined} timezone
@@ -31,7 +34,10 @@ export function zoneOf(timezone) {
 export function moment(at, timezone) {
   if (at === null || at === undefined) return '–';
   // Sweden writes dates as ISO 8601 does.
-  return new Date(at).toLocaleString('sv-SE', { timeZone: zoneOf(timezone) }).replace(/:00$/, '');
+  const format = momentFormats.get(timezone) ?? new Intl.DateTimeFormat('sv-SE', { timeZone: zoneOf(timezone), dateStyle: 'short', timeStyle: 'medium' });
+  momentFormats.set(timezone, format);
+  const date = new Date(at);
+  return Number.isNaN(date.getTime()) ? '–' : format.format(date).replace(/:00$/, '');
 }
 
 /**

@@ -121,6 +121,9 @@ export const users = {
     if (found.found_by === 'code' && found.events.length === 0) {
       return [search, element('h2', { id: 'found' }, say('support_code', found.user)), callout('plain', say('code_without_packets')), deletedNote(found)];
     }
+    if (found.found_by === 'packet' && found.events.length === 0) {
+      return [search, element('h2', { id: 'found' }, say('packet_id', found.user)), callout('plain', say('packet_unopened'))];
+    }
     const isTyped = !['code', 'packet', 'order'].includes(found.found_by);
     if (isTyped && CODE_SHAPE.test(found.user.normalize('NFKC')) && found.events.every(isEmpty)) {
       return [search, element('h2', { id: 'found' }, say('support_code', found.user)), callout('warn', say('code_is_mistyped'))];

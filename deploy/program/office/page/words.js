@@ -337,6 +337,8 @@ export const WORDS = {
   'found_by.order': ['This user is the payee of the order that you entered.', '你输入的付款单属于该用户。'],
   'found_by.code': ['This user has the support code that you entered.', '你输入的客服查询码属于该用户。'],
   support_code: ['Support code {0}', '客服查询码 {0}'],
+  packet_id: ['Packet {0}', '红包 {0}'],
+  packet_unopened: ['The books have no open of this packet. Look its winner up by the support code.', '账上没有这个红包的拆开记录。请用客服查询码查询该用户。'],
   code_without_packets: ['The code is valid, but its user has opened no packet. Ask the user to open any packet that waits on the campaign’s page.', '查询码有效，但该用户没有拆开过红包。如果活动页上有未拆的红包，请用户先拆开。'],
   code_is_mistyped: ['This is no valid support code: a character is wrong or missing. Have it read out again. Nor has a user with this id opened a packet.', '查询码有误：有字符输错或漏输，请用户再读一遍。也没有以此为编号的用户拆开过红包。'],
   may_be_mistyped: ['This user has opened no packet, or the id is mistyped. A phone number or a nickname is no id. The surest way is the support code, which the user sees on the campaign’s page.', '该用户没有拆开过红包，也可能是编号输入有误。手机号和昵称无法查询。最可靠的办法是请用户提供活动页上的客服查询码。'],

@@ -19,9 +19,9 @@ pub(super) async fn look_up(backend: &dyn Backend, id: &str) -> Result<Value> {
     let reader = backend.reader();
     let support = Support::connect(&reader).await?;
     let (login, found_by) = match owner(&reader, &support, id).await? {
-        Some(found) => found,
-        None if SupportCode::is_grouped(id) && SupportCode::parse(id).is_some() => {
-            return Ok(json!({ "user": id, "found_by": "code", "events": [], "deleted": 0 }));
+        Some((Some(login), found_by)) => (login, found_by),
+        Some((None, found_by)) => {
+            return Ok(json!({ "user": id, "found_by": found_by, "events": [], "deleted": 0 }));
         }
         None => (id.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?, "user"),
     };
@@ -45,17 +45,23 @@ pub(super) async fn look_up(backend: &dyn Backend, id: &str) -> Result<Value> {
     Ok(json!({ "user": login.to_string(), "found_by": found_by, "events": events, "deleted": deleted.len() }))
 }
 
-/// Finds the user who has this support code, or the packet or the order with this id, and says which it is.
-async fn owner(reader: &Connected, support: &Support<'_>, id: &str) -> Result<Option<(Login, &'static str)>> {
-    if let Some(login) = support.user_with_code(id).await? {
+/// Finds the user who has this support code, or the packet or the order with this id, and says which it is. The books
+/// know the user of a code or a packet only from an open.
+async fn owner(
+    reader: &Connected,
+    support: &Support<'_>,
+    id: &str,
+) -> Result<Option<(Option<Login>, &'static str)>> {
+    let login = support.user_with_code(id).await?;
+    if login.is_some() || (SupportCode::is_grouped(id) && SupportCode::parse(id).is_some()) {
         return Ok(Some((login, "code")));
     }
-    if let Ok(packet) = id.parse::<PacketId>() {
+    if let Ok(packet) = id.to_ascii_lowercase().parse::<PacketId>() {
         match support.packet(packet).await {
-            Ok(trace) => return Ok(trace.user_id.map(|login| (login, "packet"))),
+            Ok(trace) if trace.funded_batch => return Ok(Some((trace.user_id, "packet"))),
             Err(error) if error.is_transient() => return Err(error),
             // A user's id can look like a packet's.
-            Err(_) => return Ok(None),
+            _ => return Ok(None),
         }
     }
     let may_be_order = [ORDER_ID_LEN, SHORT_ID_LEN].contains(&id.len()) && id.starts_with(['h', 'H']);
@@ -63,5 +69,5 @@ async fn owner(reader: &Connected, support: &Support<'_>, id: &str) -> Result<Op
         return Ok(None);
     }
     let payee: Option<Login> = reader.get(&format!("/v1/orders/{id}")).await?;
-    Ok(payee.map(|login| (login, "order")))
+    Ok(payee.map(|login| (Some(login), "order")))
 }

@@ -64,7 +64,9 @@ pub enum HoldStep {
 }
 
 impl HoldStep {
+    /// Returns what the purses store. They take the beginning of a long reason, so that it never keeps a user from being held.
     pub fn review(self, reason: &str, at_ms: UnixMs) -> Review {
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
         match self {
             HoldStep::Hold(_) => Review::Held(Hold { reason: reason.to_owned(), at_ms }),
             HoldStep::Lift => Review::Lifted(at_ms),
@@ -74,10 +76,8 @@ impl HoldStep {
 
 /// Checks that a reason can be stored with a hold.
 pub fn check_reason(reason: &str) -> Result<()> {
-    if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
-        let message =
-            format!("the reason must be one line of 1 to {REASON_BYTES_MAX} bytes: change --reason");
-        return Err(OpError::new(ErrorKind::Invalid, message));
+    if reason.trim().is_empty() || reason.contains(char::is_control) {
+        return Err(OpError::new(ErrorKind::Invalid, "give a reason, in one line"));
     }
     Ok(())
 }
@@ -101,4 +101,17 @@ pub async fn check_build(kv: &dyn Kv, build: BuildId) -> Result<()> {
         return Err(OpError::never_activated(build));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_reason_is_cut_between_two_characters() {
+        let reason = format!("a{}", "刷".repeat(199));
+        check_reason(&reason).expect("one line");
+        let held = Review::Held(Hold { reason: format!("a{}", "刷".repeat(99)), at_ms: UnixMs(1) });
+        assert_eq!(HoldStep::Hold(Reach::Lasting).review(&reason, UnixMs(1)), held);
+    }
 }
