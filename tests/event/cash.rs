@@ -218,7 +218,7 @@ fn both_treasurers_are_told_of_a_deposit_that_an_undo_takes_back() {
     desk.types(&LAUNCH.replace("--start-in 0", "--start-in 3600")).expect(0);
     desk.add_sponsor(3);
     desk.types(AMEND).expect(0);
-    let told = "the deposit of 20.00 yuan by sponsor 3";
+    let told = "the added 20.00 yuan of sponsor 3";
     desk.types("deploy amend --build build-2 --undo --dry-run").says(0, &[told]);
 
     desk.cluster.reconfigure("treasurers = 1", "treasurers = 2");

@@ -70,6 +70,11 @@ fn a_bank_pays_from_the_offices_file_and_finance_books_the_refund() {
     bob.second(&ada.request(second_copy, None));
     let found = ada.post("office/user", &json!({ "user": ids[0] }));
     assert_eq!(found["found_by"], "order");
+    let packet = found["events"][0]["packets"][0]["packet"].as_str().expect("a packet");
+    assert_eq!(ada.post("office/user", &json!({ "user": packet.to_uppercase() }))["user"], found["user"]);
+    let (batch, _) = packet.rsplit_once('-').expect("a serial number");
+    let unopened = ada.post("office/user", &json!({ "user": format!("{batch}-000000ffffff") }));
+    assert_eq!((&unopened["found_by"], &unopened["events"]), (&json!("packet"), &json!([])));
     let again = ada.try_propose(json!({ "kind": "export", "build": build, "as_csv": true }), Some(&payees));
     assert_eq!(again.expect_err("no second file")["code"], "guard");
 
@@ -94,6 +99,20 @@ fn a_bank_pays_from_the_offices_file_and_finance_books_the_refund() {
     within(COMMAND_WITHIN, "the ledger has the transfer", || {
         String::from_utf8_lossy(&ada.download(build, "ledger.csv")).contains("5900.00").then_some(())
     });
+}
+
+#[test]
+#[ignore = "long: a whole event through the office"]
+fn a_list_that_finance_has_paid_by_hand_is_no_longer_offered() {
+    let cluster = cluster(&["--no-payouts"]);
+    let treasurers @ [ada, bob] = &Staff::treasurers(&cluster);
+    let build = &launch(treasurers);
+    win(&cluster, "li");
+    bob.second(&ada.request(finish(build), None));
+    let is_offered = || ada.get(&of_event(build, ""))["files"].to_string().contains("pay-by-hand-1.xlsx");
+    assert!(is_offered());
+    bob.second(&ada.request(json!({ "kind": "paid_by_hand", "build": build }), None));
+    within(COMMAND_WITHIN, "the list is gone", || (!is_offered()).then_some(()));
 }
 
 #[test]
@@ -164,5 +183,5 @@ fn after_a_restore_the_same_passkeys_finish_the_event_and_an_earlier_request_is_
         Some(bob.get(&finishing)).filter(|shown| shown["state"] != "running")
     });
     assert_eq!(state["progress"]["awaits_finance"], true, "{}", state["progress"]);
-    assert_eq!(ada.get(&of_event(build, ""))["wait"]["cause"], "export");
+    assert_eq!(ada.get(&of_event(build, ""))["wait"]["cause"], "check");
 }

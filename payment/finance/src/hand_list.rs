@@ -15,6 +15,7 @@ use crate::error::{Result, damaged};
 use crate::headers;
 use crate::source::Source;
 
+const FILE_PREFIX: &str = "pay-by-hand-";
 const LAYOUT: Layout = Layout {
     sheet: "payments",
     columns: &[
@@ -26,7 +27,11 @@ const LAYOUT: Layout = Layout {
 };
 
 pub fn file_name(number: u32) -> String {
-    format!("pay-by-hand-{number}.xlsx")
+    format!("{FILE_PREFIX}{number}.xlsx")
+}
+
+pub fn is_file_name(name: &str) -> bool {
+    name.starts_with(FILE_PREFIX)
 }
 
 /// Reads each winner who is on a list, with its number and the winner's money.

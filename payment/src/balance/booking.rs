@@ -4,9 +4,10 @@
 //! account has is never added again, so a command can be repeated at any time.
 
 use ticket::deposit::is_reference;
+use ticket::id::BuildId;
 use ticket::money::Fen;
 
-use super::{Change, Line, SponsorAccount};
+use super::{BalanceBook, Change, Holder, Line, SponsorAccount};
 use crate::cash::{Fact, RefundPart};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub enum Refusal {
     ReferenceUsed(Fen),
     /// The balance is only this much.
     ExceedsBalance(Fen),
+    /// The deposit with this reference is only this much.
+    ExceedsDeposit(Fen),
     /// The balance will change, because the event is not refunded.
     NotSettled,
     /// This transfer was booked, and then reversed.
@@ -37,6 +40,25 @@ pub fn line_of(fact: &Fact) -> Option<Line> {
         _ => Change::Confirmed { fen, reference },
     };
     Some((sponsor_id, change))
+}
+
+/// Returns true if two references differ at most in case and punctuation.
+pub(super) fn are_alike(one: &str, other: &str) -> bool {
+    let bare = |text: &str| text.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "");
+    bare(one) == bare(other)
+}
+
+impl BalanceBook {
+    /// Returns the id of another event for which a sponsor has the same transfer. One transfer may cover several
+    /// events, but hardly with equal parts.
+    pub fn event_with_transfer(&self, build: BuildId, holder: &Holder, part: &RefundPart) -> Option<&str> {
+        let mut others = self.events.iter().filter(|(other, _)| **other != build);
+        others.find_map(|(_, event)| {
+            let account =
+                event.accounts.get(&part.sponsor_id).filter(|it| it.holder.shares_account(holder))?;
+            (account.lookalike_transfer(&part.reference) == Some(part.fen)).then_some(event.event.as_str())
+        })
+    }
 }
 
 impl SponsorAccount {
@@ -69,7 +91,10 @@ impl SponsorAccount {
             Change::Confirmed { .. } if *fen != self.balance() => Err(Refusal::OtherBalance(self.balance())),
             Change::Confirmed { .. } => Ok(true),
             Change::Transferred { .. } => self.check_leaving(*fen, self.lookalike_transfer(reference)),
-            _ => self.check_leaving(*fen, self.taken_back_as(reference)),
+            _ => match self.deposited_as(reference).filter(|deposited| deposited < fen) {
+                Some(deposited) => Err(Refusal::ExceedsDeposit(deposited)),
+                None => self.check_leaving(*fen, self.taken_back_as(reference)),
+            },
         }
     }
 
@@ -103,13 +128,19 @@ impl SponsorAccount {
         })?
     }
 
-    /// Returns the sum of a standing transfer whose reference differs from this one at most in case and punctuation.
+    /// Returns the sum of a standing transfer with a reference like this one.
     fn lookalike_transfer(&self, wanted: &str) -> Option<Fen> {
-        let bare = |text: &str| text.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "");
         self.changes().find_map(|change| match change {
-            Change::Transferred { reference, .. } if bare(reference) == bare(wanted) => {
+            Change::Transferred { reference, .. } if are_alike(reference, wanted) => {
                 self.standing_transfer(reference)
             }
+            _ => None,
+        })
+    }
+
+    fn deposited_as(&self, wanted: &str) -> Option<Fen> {
+        self.changes().rev().find_map(|change| match change {
+            Change::Deposited { fen, reference, .. } if reference == wanted => Some(*fen),
             _ => None,
         })
     }

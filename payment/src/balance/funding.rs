@@ -13,6 +13,7 @@ use ticket::money::Fen;
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
+use super::booking::are_alike;
 use super::{BalanceBook, Change, Holder, Line, SponsorAccount, total};
 use crate::payout::settings::day_of;
 
@@ -29,6 +30,8 @@ pub enum Objection {
     ReferenceUsed { reference: String, fen: Fen },
     /// A deposit with the same sum and date is booked under this other reference, which the budget does not list.
     Renamed { reference: String, booked: String },
+    /// The sponsor has a deposit whose reference differs only in case or punctuation.
+    Alike { reference: String, booked: String },
     /// The deposit had arrived when that event counted its total as one, so it may be the same money.
     MayBeCounted { reference: String, fen: Fen, event: String },
     /// The event has never had a batch of this deposit's sponsor.
@@ -223,7 +226,8 @@ impl<'d> Draft<'d> {
                     continue;
                 }
             }
-            if let Some(doubt) = self.renamed(deposit, listed, booked).or_else(|| self.counted(deposit)) {
+            let doubt = self.alike(deposit, booked).or_else(|| self.renamed(deposit, listed, booked));
+            if let Some(doubt) = doubt.or_else(|| self.counted(deposit)) {
                 self.object(doubt);
             }
             self.add(Change::Deposited { fen: *fen, date: date.clone(), reference: reference.clone() });
@@ -236,6 +240,18 @@ impl<'d> Draft<'d> {
             let account = event.accounts.get(&self.sponsor_id)?;
             let is_own = *build == self.build || account.holder.shares_account(&self.account.holder);
             is_own.then_some((*build, event.event.as_str(), account))
+        })
+    }
+
+    /// Objects to a new deposit whose reference is another spelling of a booked one, or of one in an earlier row.
+    fn alike(&self, new: &ListedDeposit, booked: &BTreeMap<&str, Booked<'_>>) -> Option<Objection> {
+        let mut accounts = Vec::from_iter(self.accounts().map(|(.., account)| account));
+        accounts.push(&self.account);
+        accounts.into_iter().flat_map(SponsorAccount::changes).find_map(|change| {
+            let Change::Deposited { fen, reference, .. } = change else { return None };
+            let stands = booked.get(reference.as_str()).is_none_or(|it| it.taken_back < *fen);
+            (stands && *reference != new.reference && are_alike(reference, &new.reference))
+                .then(|| Objection::Alike { reference: new.reference.clone(), booked: reference.clone() })
         })
     }
 

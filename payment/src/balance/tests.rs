@@ -133,6 +133,34 @@ fn a_deposit_with_a_corrected_reference_is_not_booked_again() {
 }
 
 #[test]
+fn another_spelling_of_a_reference_is_refused_beside_it_too() {
+    let both = plan(2, "A", [200, 200], &[(100, "D-1"), (100, "d1")]);
+    let alike = [Objection::Alike { reference: "d1".to_owned(), booked: "D-1".to_owned() }];
+    assert_eq!(BalanceBook::default().objections(&both), alike);
+    assert_eq!(after_one_event(&[(100, "D-1")], 0).objections(&both), alike);
+}
+
+#[test]
+fn no_more_of_a_deposit_is_taken_back_than_it_had() {
+    let mut book = after_one_event(&[(60, "R"), (40, "S")], 0);
+    let taken_back = |sum| Change::TakenBack { fen: fen(sum), reference: "S".to_owned() };
+    assert_eq!(book.book(1, taken_back(41)), Err(Refusal::ExceedsDeposit(fen(40))));
+    assert_eq!(book.book(1, taken_back(40)), Ok(true));
+}
+
+#[test]
+fn a_transfer_is_found_in_another_event_only_with_the_same_sum() {
+    let mut book = after_one_event(&[(100, "R")], 0);
+    book.book(1, Change::Transferred { fen: fen(40), reference: "T-1".to_owned() }).expect("due");
+    let holder = &book.account(BuildId([1; 16]), 1).expect("an account").holder;
+    let found = |build, sum| {
+        let part = cash::RefundPart { sponsor_id: 1, fen: fen(sum), reference: "t1".to_owned() };
+        book.event_with_transfer(BuildId([build; 16]), holder, &part).is_some()
+    };
+    assert_eq!([found(2, 40), found(2, 30), found(1, 40)], [true, false, false]);
+}
+
+#[test]
 fn a_deposit_that_an_earlier_total_may_have_stood_for_needs_a_confirmation() {
     let mut book = after_one_event(&[], 0);
     let dated = |date: &str| {

@@ -8,7 +8,7 @@ use admin::backup::Store;
 use admin::backup::controls::{self, Controls, Look};
 use admin::clients;
 use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Reason, Result};
 use admin::money::balances::{objected, refused};
 use admin::money::refund_error;
 use kvsvr::api::Kv;
@@ -151,7 +151,21 @@ impl Treasurer {
             Some(_) => account.takes_after_restore(&change),
             None => account.takes(&change),
         };
-        Ok((fact, verdict.map_err(refuse)?))
+        let is_new = verdict.map_err(refuse)?;
+        if let Fact::Transferred(part) = &fact
+            && is_new
+            && let Some(other) =
+                BalanceBook::read(kv).await?.event_with_transfer(build, &account.holder, part)
+        {
+            let message = format!(
+                "that transfer is booked for event {other}, with the same sum. If that entry is wrong, first run `hongbao \
+                 refund reverse` for its event. If the transfer covers both events, add a suffix to its reference"
+            );
+            return Err(
+                OpError::new(ErrorKind::Conflict, message).because(Reason::ReferenceUsed { fen: part.fen })
+            );
+        }
+        Ok((fact, is_new))
     }
 
     /// Writes the cluster's entries to the backup store.

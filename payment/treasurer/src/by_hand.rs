@@ -35,6 +35,28 @@ pub fn deadline(book: &CashBook) -> Option<UnixMs> {
     Some(first.plus(DAY * Settings::new(Backend::File).deadline_days()))
 }
 
+/// Refuses a payment whose sum is not its list's. Nothing else shows that a lost list has been rebuilt rightly.
+fn check_sum(number: u32, listed: Fen, paid: Option<Fen>, is_lost: bool) -> Result<()> {
+    let message = match paid {
+        None if is_lost => {
+            format!("the restore has lost list {number}: give the sum that finance has paid as --yuan")
+        }
+        Some(paid) if is_lost && paid < listed => format!(
+            "list {number} would have {listed} yuan, and finance has paid {paid} yuan: hold the winners whom it has left \
+             out, and repeat this command"
+        ),
+        Some(paid) if is_lost && paid > listed => format!(
+            "list {number} would have {listed} yuan, and finance has paid {paid} yuan: free any held winner whom it has \
+             paid. If there is none, the restore has lost the other winners: book only the {listed} yuan"
+        ),
+        Some(paid) if paid != listed => {
+            format!("list {number} has {listed} yuan, and not {paid} yuan: check --list")
+        }
+        _ => return Ok(()),
+    };
+    Err(OpError::new(ErrorKind::Refused, message))
+}
+
 impl Treasurer {
     /// Returns true if finance pays the winners itself.
     pub async fn pays_by_hand(&self) -> Result<bool> {
@@ -139,21 +161,28 @@ impl Treasurer {
         &self,
         connected: &Connected,
         number: u32,
+        paid: Option<Fen>,
     ) -> Result<(Fact, Option<HandList>)> {
+        let (listed, lost) = self.find_list(connected, number).await?;
+        check_sum(number, listed, paid, lost.is_some())?;
+        Ok((Fact::paid_list(number, listed), lost))
+    }
+
+    /// Returns the sum of a list, with that list if a restore has lost it.
+    async fn find_list(&self, connected: &Connected, number: u32) -> Result<(Fen, Option<HandList>)> {
         let credited = self.credited_for_hand(connected).await?;
         let book = self.cash_book().await?;
         if let Some(list) = book.hand_lists().find(|list| list.number == number) {
-            return Ok((Fact::paid_list(number, list.payees.fen), None));
+            return Ok((list.payees.fen, None));
         }
         let mark = unchecked::read(&*self.money().sources().kv, self.build().manifest.build).await?;
         if mark.is_some() && book.takes_hand_list() && number == book.unpaid_list_number() {
             let lost = self.next_list(&book).await?;
             if lost.payees.count == 0 {
-                let message =
-                    format!("list {number} would have no winner: first free those whom finance has paid");
+                let message = format!("list {number} would have no winner, because all are paid or held");
                 return Err(OpError::new(ErrorKind::Refused, message));
             }
-            return Ok((Fact::paid_list(number, lost.payees.fen), Some(lost)));
+            return Ok((lost.payees.fen, Some(lost)));
         }
         let lists = book.hand_lists().count();
         ErrorKind::NotFound
@@ -162,7 +191,7 @@ impl Treasurer {
         if held > 0 {
             return Err(self.needs_list(format!("{held} winners are held, so not all can have been paid")));
         }
-        Ok((Fact::paid_list(FIRST_LIST, credited), None))
+        Ok((credited, None))
     }
 
     fn needs_list(&self, why: String) -> OpError {

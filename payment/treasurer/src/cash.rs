@@ -18,6 +18,7 @@ use payment::cash::{CashBook, Entry, Fact, Way};
 use payment::deletion;
 use serde::{Deserialize, Serialize};
 use ticket::control::{FORMAT, decode, encode};
+use ticket::money::Fen;
 
 use crate::balances::SponsorBooking;
 use crate::build::BuildDir;
@@ -40,6 +41,8 @@ pub enum Booking {
     Reroute,
     PaidByHand {
         list: u32,
+        /// The sum that finance has paid. A list that a restore has lost needs it.
+        fen: Option<Fen>,
     },
     /// The money that the lists for paying by hand still hold goes back to the sponsors.
     HandLapse,
@@ -139,7 +142,7 @@ impl Treasurer {
             return self.plan_reroute(connected, &in_cluster, &self.cash_book().await?).await;
         }
         let (fact, lost_list) = match booking {
-            Booking::PaidByHand { list } => self.plan_paid_by_hand(connected, *list).await?,
+            Booking::PaidByHand { list, fen } => self.plan_paid_by_hand(connected, *list, *fen).await?,
             _ => (self.plan_hand_lapse(connected).await?, None),
         };
         let is_new = in_cluster.get(&fact.name()).is_none();

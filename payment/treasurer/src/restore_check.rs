@@ -71,7 +71,7 @@ impl Treasurer {
         if let Some(sent) = transferred {
             self.check_transferred(sent).await?;
         }
-        if let Some(paid) = paid_by_hand.filter(|_| !armed(Mutant::HandPaymentsUnchecked)) {
+        if let Some(paid) = paid_by_hand.filter(|_| !accepts_loss && !armed(Mutant::HandPaymentsUnchecked)) {
             self.check_paid_by_hand(paid).await?;
         }
         restored::judge_check(kv, &mark, &check, payout::report(connected).await?.now_ms).await?;
@@ -110,18 +110,22 @@ impl Treasurer {
         if fen.is_zero() {
             return Ok(());
         }
-        let prepare = match book.open_hand_list() {
-            Some(_) => "",
-            None => {
-                "Run `hongbao event finish --build DIR --out closing`, which credits the winners and stops before the \
-                 refund. Hold the winners whom finance has left out, and free those whom it has paid.\n"
+        let number = book.unpaid_list_number();
+        let book_it = format!("book it with `hongbao payout by-hand --list {number} --yuan SUM --build DIR`");
+        let cure = match (book.open_hand_list(), book.paid_by_hand()) {
+            (Some(_), _) => {
+                format!("A finish would offer list {number} again: {book_it}, and repeat this command.")
             }
+            (None, None) => format!(
+                "A finish would list those winners again. Run `hongbao event finish --build DIR --out closing`, which stops \
+                 before the refund. Hold the winners whom finance has left out of its list, {book_it}, and repeat this command."
+            ),
+            (None, Some(_)) => format!(
+                "If finance has paid a further list, free its winners, and {book_it}. Otherwise the restore has lost winners, \
+                 and the company bears their {fen} yuan: add --accept-loss and your reason as --reason."
+            ),
         };
-        let message = format!(
-            "{sums}, so a finish would list the other {fen} yuan again.\n{prepare}Compare the sum of `hongbao payout \
-             by-hand --list {} --build DIR --dry-run`, and book it. Then repeat this command.",
-            book.unpaid_list_number()
-        );
+        let message = format!("{sums}.\n{cure}");
         Err(OpError::new(ErrorKind::Refused, message).because(Reason::PaymentsUnbooked { count: 1, fen }))
     }
 

@@ -124,10 +124,16 @@ fn a_list_that_finance_has_paid_by_hand_is_booked_before_the_check_and_not_offer
     later(&company, &check).fails(REFUSED, "payments_unbooked");
     later(&company, PAID).fails(REFUSED, "event_not_ended");
     later(&company, &format!("{FINISH} {RESTORED} -o json")).fails(REFUSED, "unchecked");
+    let with_sum = format!("{PAID} --yuan {}", Fen::new(paid_fen));
+    later(&company, &with_sum).says(REFUSED, &["hold the winners"]);
     later(&company, "payout hold bot --build BUILD --reason bot --yes").expect(0);
-    assert_eq!(later(&company, PAID).expect(0).json()["entry"]["paid_by_hand"]["fen"], paid_fen);
+    later(&company, PAID).says(REFUSED, &["--yuan"]);
+    assert_eq!(later(&company, &with_sum).expect(0).json()["entry"]["paid_by_hand"]["fen"], paid_fen);
     later(&company, "resume --build BUILD --yes").says(REFUSED, &["no winner can be added"]);
     later(&company, &format!("{without_sum} --paid-by-hand 0")).says(REFUSED, &["whole lists"]);
+    let with_lost_winners = format!("{without_sum} --paid-by-hand {} --dry-run", Fen::new(paid_fen + 1));
+    later(&company, &with_lost_winners).says(REFUSED, &["--accept-loss"]);
+    later(&company, &format!("{with_lost_winners} --accept-loss --reason lost")).expect(0);
     later(&company, &check).expect(0);
 
     later(&company, &format!("{FINISH} {RESTORED}")).expect(0);

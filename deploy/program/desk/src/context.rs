@@ -46,8 +46,14 @@ pub(crate) struct Desk {
     pub filing: tokio::sync::Mutex<()>,
     /// Taken while a build is fetched.
     pub fetching: tokio::sync::Mutex<()>,
-    /// The builds whose files are being written here, and the errors of those that have failed.
-    pub writing: Mutex<BTreeMap<BuildId, Option<ErrorDetail>>>,
+    /// The builds whose files are being written here, and those for which that has failed.
+    pub writing: Mutex<BTreeMap<BuildId, Writing>>,
+}
+
+#[derive(Clone)]
+pub(crate) enum Writing {
+    Running { is_outdated: bool },
+    Failed(ErrorDetail),
 }
 
 impl Desk {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use admin::backup::{Blob, Papers, files_below};
 use admin::error::{Context, ErrorKind, OpError, Result};
+use finance::hand_list;
 use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
@@ -16,7 +17,7 @@ use world::disk::{Disk, RealDisk};
 use world::rng::random_hex;
 
 use crate::clerk::{self, Words};
-use crate::context::{Desk, Scratch};
+use crate::context::{Desk, Scratch, Writing};
 use crate::wish::export_again;
 
 /// The folder of the banks' files among an event's downloads.
@@ -116,9 +117,15 @@ pub(crate) async fn keep(
     }
 }
 
-/// Keeps all files that a command has written to `out`.
+/// Keeps all files that a command has written to `out`. A list for paying by hand that it has not written is paid.
 pub(crate) async fn keep_all(desk: &Desk, build: BuildId, out: &Path, is_provisional: bool) -> Result<()> {
     let entries = RealDisk.list(out).context(ErrorKind::Other, out.display())?;
+    for Download { name, blob, .. } in list(&desk.papers, build)? {
+        if hand_list::is_file_name(&name) && !entries.contains(&name) {
+            desk.papers.remove_note(&note_name(build, &name)).await?;
+            desk.papers.remove_blob(&blob).await?;
+        }
+    }
     for name in entries.iter().flat_map(|entry| files_below(&RealDisk, out, entry)) {
         if name != PROVISIONAL {
             let file = out.join(&name);
@@ -136,18 +143,25 @@ pub(crate) async fn write(desk: &Desk, build: BuildId) -> Result<()> {
     keep_all(desk, build, &scratch.0, printed["is_final"] != true).await
 }
 
-/// Starts [`write`], unless it is running.
+/// Starts [`write`]. If it is running, it runs once more, because it may have read the books already.
 pub(crate) fn start_writing(desk: &Arc<Desk>, build: BuildId) {
-    if matches!(desk.writing.lock().insert(build, None), Some(None)) {
+    let mut writing = desk.writing.lock();
+    if let Some(Writing::Running { is_outdated }) = writing.get_mut(&build) {
+        *is_outdated = true;
         return;
     }
+    writing.insert(build, Writing::Running { is_outdated: false });
     let desk = Arc::clone(desk);
     tokio::spawn(async move {
-        let written = Box::pin(write(&desk, build)).await;
-        let mut writing = desk.writing.lock();
-        match written {
-            Ok(()) => writing.remove(&build),
-            Err(error) => writing.insert(build, Some(error.to_body().error)),
-        };
+        loop {
+            let written = Box::pin(write(&desk, build)).await;
+            let mut writing = desk.writing.lock();
+            if let Some(Writing::Running { is_outdated: true }) = writing.remove(&build) {
+                writing.insert(build, Writing::Running { is_outdated: false });
+                continue;
+            }
+            writing.extend(written.err().map(|error| (build, Writing::Failed(error.to_body().error))));
+            return;
+        }
     });
 }

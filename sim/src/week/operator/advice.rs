@@ -177,7 +177,7 @@ impl Operator {
                 if !remains.to_pay_by_hand.is_zero() || remains.held_by_hand.is_some() {
                     self.pay_by_hand(number).await?;
                     let list = self.seen(number).cash.paid_lists.last().copied().unwrap_or(FIRST_LIST);
-                    self.book_cash(number, &Booking::PaidByHand { list }).await?;
+                    self.book_cash(number, &Booking::PaidByHand { list, fen: None }).await?;
                 }
                 self.transfer_refunds(number).boxed_local().await?;
             }

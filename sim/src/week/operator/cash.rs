@@ -127,7 +127,11 @@ impl Operator {
             let fen = statement.returns.due_fen.get();
             let cash = &mut self.seen(number).cash;
             cash.accounts.entry(sponsor_id).or_default().got_back += fen;
-            sent.push(Transfer { sponsor_id, fen, reference: format!("T-{}", cash.transfers.len()) });
+            sent.push(Transfer {
+                sponsor_id,
+                fen,
+                reference: format!("T-{number}-N{}", cash.transfers.len()),
+            });
             cash.transfers.extend(sent.last().cloned());
         }
         Ok(sent)

@@ -73,7 +73,7 @@ impl Operator {
         let Some(list) = open.filter(|list| self.seen(number).cash.paid_lists.contains(list)) else {
             return Ok(());
         };
-        self.book_cash(number, &Booking::PaidByHand { list }).await?;
+        self.book_cash(number, &Booking::PaidByHand { list, fen: None }).await?;
         self.seen(number).cash.forgotten_list = Some(list);
         Ok(())
     }
@@ -91,7 +91,7 @@ impl Operator {
             Err(refusal) if matches!(refusal.reason(), Some(Reason::PaymentsUnbooked { .. })) => {}
             checked => return checked,
         }
-        self.book_cash(number, &Booking::PaidByHand { list }).await?;
+        self.book_cash(number, &Booking::PaidByHand { list, fen: None }).await?;
         self.seen(number).cash.forgotten_list = None;
         self.shared.state.happened("checked-by-hand");
         self.book_cash(number, &check).await

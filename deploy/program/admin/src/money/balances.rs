@@ -50,7 +50,7 @@ pub fn objected(objections: &[(Holder, Objection)]) -> Option<OpError> {
         | Objection::Lowered { fen }
         | Objection::MayBeCounted { fen, .. } => error.because(Reason::DepositsNeeded { fen }),
         Objection::ReferenceUsed { fen, .. } => error.because(Reason::ReferenceUsed { fen }),
-        Objection::Renamed { .. } | Objection::Stranger { .. } => error,
+        Objection::Renamed { .. } | Objection::Alike { .. } | Objection::Stranger { .. } => error,
     })
 }
 
@@ -79,14 +79,19 @@ fn describe(Holder { label, name, .. }: &Holder, objection: &Objection) -> Strin
             "the deposit {reference:?} of {sponsor} has the sum and date of {booked:?}, which is booked. If it is the \
              same payment, keep that reference. If it is a second one, list both"
         ),
+        Objection::Alike { reference, booked } => format!(
+            "the deposit {reference:?} of {sponsor} is another spelling of {booked:?}. If it is the same payment, list \
+             only {booked:?}. If it is a second one, add a suffix to its reference"
+        ),
         Objection::MayBeCounted { reference, event, .. } => format!(
             "the deposit {reference:?} of {sponsor} had arrived when event {event} counted its own total as paid. If \
              it is that money, list 0 yuan in its place, and the balance is used. If it is a further payment, first \
              run `refund confirm` for event {event}"
         ),
         Objection::ReferenceUsed { reference, fen } => format!(
-            "the deposit {reference:?} of {sponsor} is booked already, with {fen} yuan or for another sponsor: correct \
-             the row, or reverse the booked one with `refund take-back` for its event"
+            "the deposit {reference:?} of {sponsor} is booked already, with {fen} yuan, or for another sponsor or \
+             account: correct the row, or reverse the booked one with `refund take-back` for its event. To change the \
+             account, list 0 yuan in place of an earlier event's deposit"
         ),
         Objection::Stranger { reference } => {
             format!(
@@ -117,6 +122,10 @@ pub fn refused(refusal: Refusal, Holder { label, .. }: &Holder, build: BuildId) 
             format!("{fen} yuan are due to sponsor {label}, so no more can be booked: see `hongbao refund balances`"),
         )
         .because(Reason::ExceedsDue { fen }),
+        Refusal::ExceedsDeposit(fen) => error(
+            ErrorKind::Refused,
+            format!("that deposit of sponsor {label} is {fen} yuan, so no more of it can be taken back"),
+        ),
         Refusal::NotSettled => error(
             ErrorKind::Refused,
             format!("the event still holds that money of sponsor {label}: finish it first. If the money is from an earlier \

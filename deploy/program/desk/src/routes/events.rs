@@ -21,6 +21,7 @@ use world::subject::PersonRole::{Support, Treasurer};
 use super::visit::{Input, Named, Reasoned, Visit};
 use crate::clerk::{self, Words};
 use crate::context::Desk;
+use crate::context::Writing;
 use crate::downloads::{self, Download};
 use crate::proposals::check_reason;
 
@@ -48,7 +49,10 @@ pub(super) async fn standing(visit: Visit, Segments(build): Segments<BuildId>) -
     let may_download = visit.has_passkey && visit.person.role == Treasurer;
     let files = if may_download { downloads::list(&desk.papers, build)? } else { Vec::new() };
     let describe = |Download { name, blob, made_ms, is_provisional, .. }: Download| json!({ "name": name, "bytes": blob.bytes, "made_ms": made_ms, "is_provisional": is_provisional });
-    let writing = desk.writing.lock().get(&build).cloned().filter(|_| may_download);
+    let (is_writing, writing_error) = match desk.writing.lock().get(&build).filter(|_| may_download) {
+        Some(Writing::Failed(error)) => (false, Some(error.clone())),
+        writing => (writing.is_some(), None),
+    };
     json_answer(&json!({
         "wait": wait,
         "held": held,
@@ -62,8 +66,8 @@ pub(super) async fn standing(visit: Visit, Segments(build): Segments<BuildId>) -
         },
         "payouts": payouts,
         "files": files.into_iter().map(describe).collect::<Vec<Value>>(),
-        "is_writing": matches!(writing, Some(None)),
-        "writing_error": writing.flatten(),
+        "is_writing": is_writing,
+        "writing_error": writing_error,
     }))
 }
 

@@ -47,6 +47,9 @@ pub(super) enum PayoutCommand {
         /// Number of the list that finance has paid
         #[arg(long, value_name = "NUMBER", default_value_t = FIRST_LIST)]
         list: u32,
+        /// Sum that finance has paid, which has to be the list's. A list that a restore has lost needs it
+        #[arg(long, value_name = "YUAN", value_parser = ticket::money::Fen::parse_yuan)]
+        yuan: Option<ticket::money::Fen>,
         #[command(flatten)]
         args: BookingArgs,
     },
@@ -73,8 +76,8 @@ pub(super) async fn run(command: PayoutCommand, format: Format) -> Result<()> {
         PayoutCommand::Unhold(args) => Box::pin(hold::run(args, HoldStep::Lift, format)).await,
         PayoutCommand::File(command) => Box::pin(file::run(command, format)).await,
         PayoutCommand::Terms(command) => Box::pin(terms::run(command, format)).await,
-        PayoutCommand::ByHand { list, args } => {
-            Box::pin(args.run(async |_| Ok(Booking::PaidByHand { list }), format)).await
+        PayoutCommand::ByHand { list, yuan, args } => {
+            Box::pin(args.run(async |_| Ok(Booking::PaidByHand { list, fen: yuan }), format)).await
         }
         PayoutCommand::Reroute(args) => Box::pin(args.run(async |_| Ok(Booking::Reroute), format)).await,
         PayoutCommand::Check(check) => Box::pin(check::run(check, format)).await,

@@ -46,11 +46,11 @@ pub fn undone_deposit(deposit: &Deposit, language: Language) -> String {
     let sponsor_id = deposit.sponsor_label();
     language.pick(
         format!(
-            "the deposit of {amount_fen} yuan by sponsor {sponsor_id} ({sponsor}) becomes its balance, which is refunded \
-             or funds another plan: if it never arrived, reverse it with `refund take-back`"
+            "the added {amount_fen} yuan of sponsor {sponsor_id} ({sponsor}) become its balance, which is refunded or funds \
+             another plan. If a deposit for them never arrived, reverse that deposit's own sum with `refund take-back`"
         ),
         format!(
-            "赞助商 {sponsor_id}（{sponsor}）追加的 {amount_fen} 元将转为其余额，可退还或用于之后的计划；如从未到账，请登记冲销"
+            "赞助商 {sponsor_id}（{sponsor}）追加的 {amount_fen} 元将转为其余额，可退还或用于之后的计划；如有款项从未到账，请按该笔款项的金额登记冲销"
         ),
     )
 }

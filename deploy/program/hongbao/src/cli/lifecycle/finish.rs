@@ -191,7 +191,14 @@ fn winners_sentence(plan: &FinishPlan, remains: Remains, list: Option<&str>, has
             Some(list) => {
                 format!("hongbao makes no payments here: finance pays the winners from {list}, once.{tax}")
             }
-            None => "No winner is left to pay by hand.".to_owned(),
+            None => match remains.held_by_hand {
+                Some((fen, until_ms)) => format!(
+                    "{fen} yuan of held winners are on no list. Free them and repeat the finish, or let that money lapse \
+                     from {} on.",
+                    admin::text::local_time(until_ms, &plan.event.timezone)
+                ),
+                None => "No winner is left to pay by hand.".to_owned(),
+            },
         },
     }
 }
@@ -254,7 +261,9 @@ pub(crate) async fn export(
 
 /// Writes the list that finance has to pay by hand, and removes those that it has paid.
 async fn write_hand_lists(source: &Source, out: &Path) -> Result<()> {
-    let open = source.cash.open_hand_list().filter(|_| !source.has_backend);
+    // Restored books may lack the list's payment.
+    let is_checked = payment::unchecked::read(&*source.kv, source.manifest.build).await?.is_none();
+    let open = source.cash.open_hand_list().filter(|_| !source.has_backend && is_checked);
     for list in source.cash.hand_lists() {
         let file = out.join(hand_list::file_name(list.number));
         if open == Some(list) {
