@@ -328,17 +328,6 @@ async fn an_open_answers_the_packet_and_its_amount() {
 }
 
 #[tokio::test]
-async fn a_user_who_can_open_no_more_wins_nothing_that_others_could() {
-    let scene = Scene::new(|_| {}).await.in_slot();
-    let ticket = scene.ticket().await;
-    scene.opener.full.store(true, Ordering::SeqCst);
-    check_refused(scene.open(USER, &ticket).await, 409, "limit_reached");
-    assert_eq!(scene.shake(&Value::Null).await, json!({"outcome": "nothing"}));
-    let wins = || matches!(scene.edge.node.shake(UserId(USER + 1), None), Shaken::Packet(_));
-    eventually("another user wins the packet", wins).await;
-}
-
-#[tokio::test]
 async fn a_ticket_altered_or_brought_by_another_user_gets_the_openers_code() {
     let scene = Scene::new(|_| {}).await.in_slot();
     let ticket = scene.ticket().await;

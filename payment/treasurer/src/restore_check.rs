@@ -111,7 +111,8 @@ impl Treasurer {
             return Ok(());
         }
         let number = book.unpaid_list_number();
-        let book_it = format!("book it with `hongbao payout by-hand --list {number} --yuan SUM --build DIR`");
+        let book_it =
+            format!("give its sum as --yuan to `hongbao payout by-hand --list {number} --build DIR`");
         let cure = match (book.open_hand_list(), book.paid_by_hand()) {
             (Some(_), _) => {
                 format!("A finish would offer list {number} again: {book_it}, and repeat this command.")

@@ -1,4 +1,4 @@
-//! Shakes of users whose tokens carry an allowance.
+//! Shakes of users whose tokens carry an allowance, or whose opens are refused.
 
 use access_client::link::pb;
 
@@ -63,4 +63,15 @@ async fn a_higher_allowance_counts_at_the_next_shake() {
     let (_, answer) = scene.send("POST", "/v1/shake", Some(&bearer(&scene, 2)), b"").await;
     assert_eq!(answer["limit"], Value::Null);
     assert_ne!(answer["outcome"], "nothing");
+}
+
+#[tokio::test]
+async fn a_user_who_can_open_no_more_wins_nothing_that_others_could() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    let ticket = scene.ticket().await;
+    scene.opener.full.store(true, Ordering::SeqCst);
+    check_refused(scene.open(USER, &ticket).await, 409, "limit_reached");
+    assert_eq!(scene.shake(&Value::Null).await, json!({"outcome": "nothing"}));
+    let wins = || matches!(scene.edge.node.shake(UserId(USER + 1), None), Shaken::Packet(_));
+    eventually("another user wins the packet", wins).await;
 }

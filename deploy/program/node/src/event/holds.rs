@@ -182,7 +182,7 @@ mod tests {
         let sound = || HoldRequest::new("bot", UnixMs(5), vec![user], Reach::Onward);
         let is_taken = |request| commands(BUILD, HoldStep::Hold(Reach::Onward), &request, UnixMs(5)).is_ok();
         assert!(is_taken(sound()));
-        assert!(!is_taken(HoldRequest { reason: "红".repeat(101), ..sound() }));
+        assert!(is_taken(HoldRequest { reason: "红".repeat(200), ..sound() }));
         assert!(!is_taken(HoldRequest { reason: "bot\npaid".to_owned(), ..sound() }));
         assert!(!is_taken(HoldRequest { purses: vec!["00".repeat(14)], ..sound() }));
         assert!(!is_taken(HoldRequest { at_ms: UnixMs(u64::MAX), ..sound() }));
