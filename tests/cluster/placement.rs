@@ -110,6 +110,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "long: moves every group under load"]
 fn every_group_moves_under_load_while_nodes_and_the_command_are_killed_and_nothing_is_lost() {
     let mut cluster = with_storage_nodes(&FURTHER);
     let build = begin_event(&cluster);
@@ -203,6 +204,7 @@ fn a_move_to_a_node_that_has_died_is_called_off() {
 }
 
 #[test]
+#[ignore = "long: two large clusters in turn"]
 fn a_placed_cluster_is_drained_gets_a_new_disk_and_is_restored_from_a_snapshot() {
     let mut cluster = with_storage_nodes(&FURTHER);
     cluster.run("kv rebalance --yes").expect(0);

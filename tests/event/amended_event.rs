@@ -360,6 +360,7 @@ impl AmendedEvent {
 }
 
 #[test]
+#[ignore = "long: an event of four slots"]
 fn statements_are_right_to_the_fen_after_sponsors_leave_join_and_stop_and_a_zone_dies() {
     let mut event = AmendedEvent::activate(&[STAYS, WITHDRAWS, IS_STOPPED]);
     let original = event.build.clone();

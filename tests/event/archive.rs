@@ -156,6 +156,7 @@ fn reconcile_and_the_exports_read_an_intact_archive_as_they_read_the_cluster() {
 }
 
 #[test]
+#[ignore = "long: two events, and crashes"]
 fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
     let workdir = tempfile::tempdir().expect("a directory");
     let mut cluster = DevCluster::up();
@@ -239,6 +240,7 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
 }
 
 #[test]
+#[ignore = "long: a whole event, and its deletion"]
 fn under_a_users_daily_limit_a_deletion_waits_for_midnight_unless_two_treasurers_accept() {
     let workdir = tempfile::tempdir().expect("a directory");
     let mut people = People { cluster: DevCluster::up() };

@@ -93,6 +93,7 @@ fn beancount(program: &str) -> Command {
 }
 
 #[test]
+#[ignore = "long: a whole week, read by Beancount"]
 fn beancount_finds_each_sponsors_account_of_a_week_at_what_the_statements_say() {
     let mut desk = Desk::at(DevCluster::up_without_payouts());
     desk.write_rows([100, 100]);

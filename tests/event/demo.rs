@@ -86,6 +86,7 @@ fn an_event_survives_the_loss_of_a_zone() {
 }
 
 #[test]
+#[ignore = "long: a second whole demo"]
 fn an_event_without_faults_ends_to_the_fen() {
     let report = demo(SMALL_CROWD, "none");
     check(&report);

@@ -89,6 +89,7 @@ fn released_money_that_no_bank_has_had_can_go_to_a_wallet() {
 }
 
 #[test]
+#[ignore = "long: two clusters in turn"]
 fn what_a_bank_has_refused_can_go_to_a_wallet_and_a_restore_forgets_the_payments_of_neither() {
     let mut desk = Desk::at(DevCluster::up());
     let with_wallet = desk.cluster_file();

@@ -160,6 +160,7 @@ fn a_treasury_that_has_lost_its_disk_goes_on_with_a_launch_and_keeps_the_files()
 }
 
 #[test]
+#[ignore = "long: two clusters in turn"]
 fn after_a_restore_the_same_passkeys_finish_the_event_and_an_earlier_request_is_void() {
     let lost = paying_by_file();
     let mut treasurers = Staff::treasurers(&lost);

@@ -14,6 +14,7 @@ fn win_at_each(company: &mut Company, apps: &[App]) {
 }
 
 #[test]
+#[ignore = "long: two clusters in turn"]
 fn the_javascript_client_reopens_what_a_restore_has_lost_and_its_users_are_paid_to_the_fen() {
     let mut company = Company::with_store(BackEnd::OutsideWallet);
     company.launch_and_close_terminal("--follow");

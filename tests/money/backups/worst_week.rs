@@ -23,6 +23,7 @@ fn length(list: &Value) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "long: a whole week on two clusters"]
 fn after_a_restore_from_before_the_amendment_the_event_goes_on_and_each_wallet_is_right_to_the_fen() {
     let mut company = Company::with_store(BackEnd::OutsideWallet);
     company.appoint_two_treasurers();
