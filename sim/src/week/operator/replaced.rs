@@ -153,7 +153,12 @@ impl Operator {
         earlier.retain(|number| self.outside().history.is_advised && *number != self.newest());
         for number in &earlier {
             self.resume(*number).await?;
-            self.finish_as_advised(*number).boxed_local().await?;
+            // If a refusal advises another command, the operator follows that later.
+            if let Err(failure) = self.finish_as_advised(*number).boxed_local().await
+                && failure.next().is_none()
+            {
+                return Err(failure);
+            }
         }
         earlier.retain(|number| self.events[*number].archive.is_some());
         Ok(earlier)
