@@ -76,8 +76,10 @@ impl HoldStep {
 
 /// Checks that a reason can be stored with a hold.
 pub fn check_reason(reason: &str) -> Result<()> {
-    if reason.trim().is_empty() || reason.contains(char::is_control) {
-        return Err(OpError::new(ErrorKind::Invalid, "give a reason, in one line"));
+    const CHARS_MAX: usize = 500;
+    if reason.trim().is_empty() || reason.chars().count() > CHARS_MAX || reason.contains(char::is_control) {
+        let message = format!("give a reason, in one line of at most {CHARS_MAX} characters");
+        return Err(OpError::new(ErrorKind::Invalid, message));
     }
     Ok(())
 }
@@ -111,6 +113,7 @@ mod tests {
     fn a_long_reason_is_cut_between_two_characters() {
         let reason = format!("a{}", "刷".repeat(199));
         check_reason(&reason).expect("one line");
+        check_reason(&"a".repeat(501)).expect_err("too long");
         let held = Review::Held(Hold { reason: format!("a{}", "刷".repeat(99)), at_ms: UnixMs(1) });
         assert_eq!(HoldStep::Hold(Reach::Lasting).review(&reason, UnixMs(1)), held);
     }
